@@ -14,10 +14,11 @@ pytest loads this module in every test run, so it imports the rest of the packag
 Options and fixtures of the project or of another plugin take precedence over those with the same name here.
 """
 
+from __future__ import annotations
+
 import os
 import shutil
 import sys
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
@@ -26,14 +27,16 @@ from weakref import WeakKeyDictionary
 
 import pytest
 
-lazy from dcos_etcd._servers.snapshots import Keys
-lazy from dcos_etcd.testing import Cluster, ClusterFactory, EtcdBinaries, Releases, RestoredFactory, SnapshotFactory
-lazy from dcos_etcd.testing._factories import SharedClusters
-lazy from dcos_etcd.testing._releases import ReleaseChoice
-
 if TYPE_CHECKING:
+    from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+
     from _pytest import nodes
     from pluggy import Result
+
+    from dcos_etcd._servers.snapshots import Keys
+    from dcos_etcd.testing import Cluster, ClusterFactory, EtcdBinaries, Releases, RestoredFactory, SnapshotFactory
+    from dcos_etcd.testing._factories import SharedClusters
+    from dcos_etcd.testing._releases import ReleaseChoice
 
 MARK = "etcd"
 

@@ -179,5 +179,5 @@ def test_only_the_same_data_gives_the_same_cluster_id(tmp_path, token):
         return dcos_etcd.restore(tmp_path / file, data_dir=tmp_path / "m", dry_run=True, **member, **options).cluster_id
 
     others = [plan("tuesday"), plan("monday", prefix="/owner"), plan("monday", bump_revision=0)]
-    assert plan("monday") == plan("monday", "m2") == plan("monday", bump_revision=BILLION, mark_compacted=True)
+    assert plan("monday") == plan("monday", "m2") == plan("monday", bump_revision=BILLION)
     assert len({plan("monday"), *others}) == 4

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, TypeAlias, TypeGuard, cast
+from typing import Any, Self, TypeAlias, TypeGuard, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
@@ -17,6 +17,7 @@ from dcos_etcd._base.paths import expand_path, resolve_path
 from dcos_etcd._calls.quantities import MAX_SECONDS, parse_duration, parse_integer, parse_rate
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
+lazy from dcos_etcd._calls.options import Connection
 
 StrPath: TypeAlias = str | os.PathLike[str]
 IdentityFiles: TypeAlias = StrPath | Iterable[StrPath] | None
@@ -53,6 +54,11 @@ class ClusterAccess:
         check_text("user", user)
         self.dial_timeout = to_seconds("dial_timeout", dial_timeout)
         self.command_timeout = to_seconds("command_timeout", command_timeout)
+
+    @classmethod
+    def read(cls, endpoints: str | Iterable[str], options: Connection) -> Self:
+        """Check the endpoints and the options of a public function."""
+        return cls(endpoints, options["tls"], options["user"], options["dial_timeout"], options["command_timeout"])
 
     def to_flags(self) -> UserFlags:
         """Return the flags with which advised commands reach this cluster, whatever the variables of their shell say.

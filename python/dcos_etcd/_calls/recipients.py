@@ -2,15 +2,15 @@
 
 import os
 import re
-from collections.abc import Iterable
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.paths import check_quotes, expand_path
-from dcos_etcd._calls.arguments import StrPath, list_identities, to_list
+from dcos_etcd._calls.arguments import list_identities, to_list
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
+lazy from dcos_etcd._calls.options import Encryption
 
 RECIPIENTS = "DCOS_ETCD_RECIPIENTS"
 RECIPIENTS_FILE = "DCOS_ETCD_RECIPIENTS_FILE"
@@ -47,22 +47,17 @@ def has_recipient_variable() -> bool:
     return any(os.environ.get(name, "").strip() for name in _VARIABLES)
 
 
-def read_recipients(
-    recipients: str | Iterable[str],
-    files: StrPath | Iterable[StrPath] | None,
-    *,
-    no_encryption: bool,
-    uses_variables: bool = True,
-) -> tuple[list[str], list[Problem]]:
+def read_recipients(options: Encryption, *, uses_variables: bool = True) -> tuple[list[str], list[Problem]]:
     """Return the public keys, and warnings about keys that were skipped. The variables count if no key is given.
 
     Raises:
         InvalidArgumentError: A setting asks for encryption, but gives no key.
     """
+    recipients, files = options["recipients"], options["recipients_file"]
     keys, paths = to_list(recipients), list_identities(files)
     warnings: list[Problem] = []
     name = either("--recipient", "`recipients`")
-    if no_encryption:
+    if options["no_encryption"]:
         if keys or paths:
             given = name if keys else option("recipients_file")
             raise InvalidArgumentError(f"{switch('no_encryption')} can't be combined with {given}; leave out one")

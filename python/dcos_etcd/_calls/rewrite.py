@@ -1,9 +1,9 @@
 """The options that change restored data. They travel together to the core, and over SSH to the members."""
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dcos_etcd._calls.arguments import Key, encode_keys, encode_prefixes
+from dcos_etcd._calls.arguments import encode_keys, encode_prefixes
+lazy from dcos_etcd._calls.options import Changes
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import RewriteOptions
@@ -19,13 +19,19 @@ class Rewrite(NamedTuple):
     drop_leases: bool = False
 
     @classmethod
-    def check(cls, prefix: Key | Iterable[Key] | None, exclude: Key | Iterable[Key] | None, *switches: bool) -> Rewrite:
-        """Convert the arguments of a public function, in the order of the fields."""
+    def read(cls, options: Changes) -> Rewrite:
+        """Convert the options of a public function."""
+        prefix, exclude = options["prefix"], options["exclude_prefix"]
         kept = [] if prefix is None else encode_keys("prefix", prefix)
         if prefix is not None and encode_prefixes(kept) == [b""]:
             kept = []
-        keys = (kept, encode_keys("exclude_prefix", () if exclude is None else exclude))
-        return cls._make([*map(tuple, keys), *map(bool, switches)])
+        return cls(
+            prefixes=tuple(kept),
+            exclude_prefixes=tuple(encode_keys("exclude_prefix", () if exclude is None else exclude)),
+            compact=bool(options["compact"]),
+            disable_auth=bool(options["disable_auth"]),
+            drop_leases=bool(options["drop_leases"]),
+        )
 
     @classmethod
     def from_json(cls, document: dict[str, Any]) -> Rewrite:

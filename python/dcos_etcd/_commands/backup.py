@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, Unpack, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_bytes, format_count
@@ -11,14 +11,10 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
-    STALL_TIMEOUT,
     ClusterAccess,
     Duration,
     ProgressArgument,
-    Rate,
     StrPath,
     core_path,
     is_repository,
@@ -26,6 +22,8 @@ from dcos_etcd._calls.arguments import (
     to_rate,
     to_seconds,
 )
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Connection, Containers, JobOptions, Saving
 from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_problems
@@ -34,10 +32,9 @@ from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
 from dcos_etcd._commands.job.settings import JobSettings
-from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
-from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint, Tls
+from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import WithNamedWarnings, add_problems, make_problem, read_problems
 lazy from dcos_etcd._commands.job import plan
@@ -49,45 +46,21 @@ if TYPE_CHECKING:
     from dcos_etcd._core_types import BackupPlan as CorePlan
 
 
+class _Options(Connection, Containers, Saving, JobOptions, closed=True): ...
+
+
 @make_blocking
-def backup(  # noqa: PLR0913 - one argument for each flag
+@takes(_Options)
+def backup(
     path: StrPath,
     *,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
-    stall_timeout: Duration = STALL_TIMEOUT,
-    max_rate: Rate = None,
     kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None = None,
-    recipients: str | Iterable[str] = (),
-    recipients_file: StrPath | Iterable[StrPath] | None = None,
-    no_encryption: bool = False,
-    include: StrPath | Iterable[StrPath] = (),
-    allow_other_cluster: bool = False,
     pin: str | None = None,
     accept: str | Iterable[str] = (),
     every: Duration | None = None,
-    keep_last: int = 0,
-    keep_hourly: int = 0,
-    keep_daily: int = 0,
-    keep_weekly: int = 0,
-    keep_monthly: int = 0,
-    keep_yearly: int = 0,
-    keep_within: Duration | None = None,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
-    strict: bool = False,
-    textfile: StrPath | None = None,
-    metrics_address: str | None = None,
-    ping_url: str | None = None,
-    on_report: Callable[[JobReport], object] | None = None,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[BackupReport]:
     """Save a snapshot of a cluster to a verified file.
 
@@ -102,10 +75,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     After a backup into a repository, the repository is checked, unless the key can only write. If the cluster may not
     come back from it, for example after a wipe, the backup is kept, and `JobError` is raised.
 
-    Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. Before the check,
-    the job reads the archive back, and prunes if the backup is good and a `keep_` argument is set. It sends one
-    result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed. `ping_url` alone
-    also works for a single file, and then reports only the backup. It does not change where the backup goes.
+    `every`, and each argument from `keep_last` to `on_report`, turns the backup into a *job*, which needs a repository.
+    Before the check, the job reads the archive back, and prunes if the backup is good and a `keep_` argument is set. It
+    sends one result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed. `ping_url`
+    alone also works for a single file, and then reports only the backup. It does not change where the backup goes.
 
     For a dry run, call `plan_backup` with the same arguments.
 
@@ -115,48 +88,16 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             gzip, or with zstd if it ends with `.zst`. In a repository, a name is chosen.
         endpoints: The members. The first healthy one is used, and the next one if the download breaks off. Without a
             quorum, the most up-to-date one is used.
-        containers: The Docker containers of the members, instead of `endpoints`.
-        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
-        context: The context of kubectl for `statefulset`.
-        image: The image of dcos-etcd that runs next to these members.
-        tls: The certificates.
         user: Name and password. The user needs the role root.
-        dial_timeout: The timeout for a connection.
-        command_timeout: The timeout for a request. It does not limit the duration of the backup.
-        stall_timeout: The backup fails if the server sends no data for so long.
-        max_rate: The maximum number of bytes per second to read from the server, or text such as `"20 MiB/s"`. During
-            a slow backup the database of a busy cluster can grow, because etcd can't reuse freed pages.
         kind: The format of the file, whatever its extension is.
-        recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
-            of the file must end with `.age`, for example `monday.tar.zst.age`. Without this argument and
-            `recipients_file`, the variables `DCOS_ETCD_RECIPIENTS` and `DCOS_ETCD_RECIPIENTS_FILE` are read.
-        recipients_file: A file with more public keys, one in each line, or a list of such files.
-        no_encryption: Store plaintext on purpose, and ignore those variables. Otherwise plaintext is refused if the
-            repository has an encrypted backup, or if a setting for the recipients is empty or mistyped.
-        include: Files and folders of this machine to save in the archive, such as certificates. It needs `recipients`.
-            Links are followed. The limits are 32 MiB and 10,000 files. `dcos_etcd.files` gets them back.
-        allow_other_cluster: Take over a repository whose backups are of a cluster with other members. Pass it once
-            after a rebuild on new hosts; the old cluster is refused from then on. A clone needs its own repository.
         pin: A reason to keep this backup, such as `"before the upgrade"`. See `Repository.pin`.
         accept: `no-quorum` or `data-doubtful`: a single file counts as a success, even if its member has no quorum,
             or has the alarm CORRUPT.
         every: Repeat the job with this interval, such as `"1h"`, until Ctrl-C, a cancellation or an exception of a
-            callback ends the call. A failed backup is repeated earlier, and raises no exception.
-        keep_last: As in `Repository.prune`.
-        keep_hourly: As in `Repository.prune`.
-        keep_daily: As in `Repository.prune`.
-        keep_weekly: As in `Repository.prune`.
-        keep_monthly: As in `Repository.prune`.
-        keep_yearly: As in `Repository.prune`.
-        keep_within: As in `Repository.prune`.
-        max_age: As in `Repository.check`. With `every`, the default is two intervals, and at least an hour.
-        max_drill_age: As in `Repository.check`.
-        strict: Let each warning in `JobReport.all_problems` fail the run, and not only those with `Problem.fails`.
-        textfile: As in `Repository.check`. Each failed step counts as an alert.
-        metrics_address: `HOST:PORT` at which `/metrics` and `/healthz` are served. It needs `every`.
-        ping_url: The URL for `dcos_etcd.ping`. A failed ping is only logged.
-        on_report: A function that is called with the `JobReport` of each run.
+            callback ends the call. A failed backup is repeated earlier, and raises no exception. The default of
+            `max_age` is then two intervals, and at least an hour.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         ArchiveExistsError: `path` already exists.
@@ -173,28 +114,17 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     if path == "-":
         message = '"-" is a file here, and standard output only for the command; write "./-", or another name'
         issue_problems([make_problem("file-name", message)])
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    route = Route(access, containers, statefulset, context, image)
-    paths = list_includes(include)
+    access = ClusterAccess.read(endpoints, options)
+    route = Route(access, options)
+    options["include"] = list_includes(options["include"])
 
     @cache
     def read_options() -> SaveOptions:
-        options = SaveOptions.read(
-            stall_timeout=stall_timeout,
-            max_rate=max_rate,
-            recipients=recipients,
-            recipients_file=recipients_file,
-            no_encryption=no_encryption,
-            include=paths,
-            allow_other_cluster=allow_other_cluster,
-            kind=kind,
-            pin=pin,
-        )
-        issue_problems(options.warnings)
-        return options
+        saving = SaveOptions.read(options, kind=kind, pin=pin)
+        issue_problems(saving.warnings)
+        return saving
 
-    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
+    job = JobSettings.read(options)
     return BackupTask(path, lambda: route, read_options, job, every, progress, read_accepted(accept))
 
 
@@ -218,29 +148,17 @@ class SaveOptions(NamedTuple):
     warnings: tuple[Problem, ...]
 
     @classmethod
-    def read(
-        cls,
-        *,
-        stall_timeout: Duration,
-        max_rate: Rate,
-        recipients: str | Iterable[str],
-        recipients_file: StrPath | Iterable[StrPath] | None,
-        no_encryption: bool,
-        include: list[str],
-        allow_other_cluster: bool,
-        kind: str | None = None,
-        pin: str | None = None,
-    ) -> SaveOptions:
-        """Check the arguments, and read the public keys. `include` is a result of `list_includes`."""
-        keys, warnings = read_recipients(recipients, recipients_file, no_encryption=no_encryption)
+    def read(cls, options: Saving, *, kind: str | None = None, pin: str | None = None) -> SaveOptions:
+        """Check the arguments, and read the public keys."""
+        keys, warnings = read_recipients(options)
         core: CoreOptions = {
-            "stall_timeout": to_seconds("stall_timeout", stall_timeout),
-            "max_rate": to_rate(max_rate),
+            "stall_timeout": to_seconds("stall_timeout", options["stall_timeout"]),
+            "max_rate": to_rate(options["max_rate"]),
             "kind": kind,
             "recipients": keys,
-            "no_encryption": no_encryption,
-            "include": include,
-            "allow_other_cluster": allow_other_cluster,
+            "no_encryption": options["no_encryption"],
+            "include": list_includes(options["include"]),
+            "allow_other_cluster": options["allow_other_cluster"],
             "pin": pin,
         }
         return cls(core, tuple(warnings))

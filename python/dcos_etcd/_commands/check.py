@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
+from typing import Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
@@ -16,6 +17,8 @@ from dcos_etcd._calls.arguments import (
     to_list,
     to_seconds,
 )
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Checks
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import (
     FollowedTask,
@@ -29,45 +32,43 @@ from dcos_etcd.models import RepositoryCheck
 lazy from dcos_etcd._commands.metrics import write_metrics
 
 
+class _Options(Checks, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def check_backups(  # noqa: D417 - the method of `Repository` has no path
     path: StrPath,
     *,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
     identity: IdentityFiles = None,
     read_all: bool = False,
     accept: str | Iterable[str] = (),
     accept_reset: str | None = None,
-    strict: bool = False,
-    textfile: StrPath | None = None,
+    **options: Unpack[_Options],
 ) -> Task[RepositoryCheck]:
     """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
 
     The data in our own backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
 
     Args:
-        max_age: The maximum age of the newest saved data, such as `"2h"`. This data is the newest good
-            backup, with the changes that were recorded after it without a gap. `None` means 26 hours.
-        max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
         identity: As in `list`. If it does not open the newest backup, that is an alert.
         read_all: As in `list`.
         accept: The name that an alert or a warning gives, or several. That problem is no longer reported, unless it
             comes back. This stores a mark, and deletes nothing. After an accepted `cluster-reset`, `prune` can delete
             the backups before it.
         accept_reset: One more name for `accept`.
-        strict: Let each of `RepositoryCheck.named_warnings` fail the check, and not only those with `Problem.fails`.
-        textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
+        **options: The shared options.
     """
     identities = read_identities(identity)
-    names = [*to_list(accept), *to_list(accept_reset or ())]
-    accepting = accept_task(path, names, identity=identities, read_all=read_all)
-    max_age = MAX_AGE if max_age is None else max_age
-    checking = check_task(path, max_age, max_drill_age, identity=identities, read_all=read_all)
+    accepting = accept_task(
+        path, [*to_list(accept), *to_list(accept_reset or ())], identity=identities, read_all=read_all
+    )
+    max_age, textfile = MAX_AGE if options["max_age"] is None else options["max_age"], options["textfile"]
+    checking = check_task(path, max_age, options["max_drill_age"], identity=identities, read_all=read_all)
 
     async def work(run: Runner) -> RepositoryCheck:
         await run(accepting)
-        return replace(await run(checking), strict=bool(strict))
+        return replace(await run(checking), strict=bool(options["strict"]))
 
     task = Steps(work)
     if textfile is None:

@@ -5,16 +5,13 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
     ClusterAccess,
-    Duration,
     IdentityFiles,
     Key,
     ProgressArgument,
@@ -25,15 +22,17 @@ from dcos_etcd._calls.arguments import (
     read_identities,
     to_list,
 )
+from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Moment, Revision, Source, Time, choose_moment
+from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.times import is_newest
-from dcos_etcd._commands.route import Route
+from dcos_etcd._commands.route import Route, has_containers
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference, Tls
+from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
@@ -53,7 +52,11 @@ class BatchHandler(partial[None]):
     """An `on_difference` that takes the batches of the core. A model for each key costs more than the comparison."""
 
 
+class _Options(Connection, Containers, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def compare(
     a: Side,
     b: Side | None = None,
@@ -71,15 +74,8 @@ def compare(
     on_difference: Callable[[KeyDifference], object] | None = None,
     identity: IdentityFiles = None,
     endpoints: str | Iterable[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[Comparison]:
     """Find the differences between A and B.
 
@@ -124,15 +120,9 @@ def compare(
             `limit` has no effect. So the differences need no memory.
         identity: The file with the private keys, if a snapshot is encrypted.
         endpoints: The members of the cluster B. If `b` is given too, they must be those of A or B.
-        containers: The Docker containers of the members, instead of `endpoints`.
-        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
-        context: The context of kubectl for `statefulset`.
-        image: The image of dcos-etcd that runs next to these members.
-        tls: The certificates for clusters.
         user: Name and password for clusters. Comparing more than keys needs the role root.
-        dial_timeout: The timeout for a connection.
-        command_timeout: The timeout for a request.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RiskError: A prefix matches no key of either side.
@@ -142,9 +132,7 @@ def compare(
     """
     if limit is not None:
         limit = check_integer("limit", limit, bits=128)
-    build_access = partial(
-        ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
+    build_access = partial(ClusterAccess.read, options=options)
     given = encode_keys("prefix", b"" if prefix is None else prefix)
     prefixes, accepted = encode_prefixes(given), read_accepted(accept)
     keys: list[KeyDifference] = []
@@ -198,11 +186,11 @@ def compare(
         )
         return StartableTask(core_task, build_comparison, progress, handlers={"found": on_differences})
 
-    if any(value is not None for value in (containers, statefulset, context, image)):
+    if has_containers(options):
         if b is not None:
             raise InvalidArgumentError("the cluster in containers is the side B, so give only A")
         _, moment_b = _core_side(DEFAULT_ENDPOINTS, "b", at_b, revision_b, identities, build_access)
-        return Route(build_access(endpoints or DEFAULT_ENDPOINTS), containers, statefulset, context, image).run(create)
+        return Route(build_access(endpoints or DEFAULT_ENDPOINTS), options).run(create)
     side_b, moment_b = _core_side(_choose_b(a, b, endpoints), "b", at_b, revision_b, identities, build_access)
     return create(side_b)
 

@@ -4,12 +4,15 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath, core_path, list_identities
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import JobOptions
 from dcos_etcd._calls.risks import accept_option, read_accepted
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.stores import replace_store
@@ -18,7 +21,7 @@ from dcos_etcd._commands.job.failures import noting_failure
 from dcos_etcd._commands.job.plan import check_steps
 from dcos_etcd._commands.job.schedule import check_schedule, schedule
 from dcos_etcd._commands.job.settings import JobSettings
-from dcos_etcd._commands.retention import MAX_AGE, Retention
+from dcos_etcd._commands.retention import MAX_AGE, to_rules
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import CopyReport, FailedStep, JobReport, Problem
 from dcos_etcd.models._convert import build_model
@@ -26,7 +29,11 @@ from dcos_etcd.models._problems import add_problems, make_problem, make_problems
 lazy from dcos_etcd._commands.drill.api import drill
 
 
+class _Options(JobOptions, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def copy(
     path: StrPath,
     destination: StrPath,
@@ -38,22 +45,9 @@ def copy(
     accept: str | Iterable[str] = (),
     allow_other_cluster: bool = False,
     every: Duration | None = None,
-    keep_last: int = 0,
-    keep_hourly: int = 0,
-    keep_daily: int = 0,
-    keep_weekly: int = 0,
-    keep_monthly: int = 0,
-    keep_yearly: int = 0,
-    keep_within: Duration | None = None,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
-    strict: bool = False,
-    textfile: StrPath | None = None,
-    metrics_address: str | None = None,
-    ping_url: str | None = None,
-    on_report: Callable[[JobReport], object] | None = None,
     dry_run: bool = False,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[JobReport]:
     """Bring a second repository up to date, prune it, and check it.
 
@@ -68,6 +62,8 @@ def copy(
     pruned until you accept the warning `original-tampered` there.
 
     Only a repository that is marked as a copy is pruned. An empty `destination` is marked, unless `path` is a copy.
+    Backups that no `keep_` argument would keep are not copied. Without any, all are copied, and nothing is deleted. The
+    age is checked only with `every`, or with one of the arguments from `keep_last` to `on_report`.
 
     Args:
         path: The original repository.
@@ -81,30 +77,15 @@ def copy(
         allow_other_cluster: Write to a copy whose backups are of a cluster with other members. Pass it once after a
             rebuild.
         every: Repeat the job with this interval, as in `backup`.
-        keep_last: As in `Repository.prune`. Backups that no rule would keep are not copied. Without any rule, all are
-            copied, and nothing is deleted.
-        keep_hourly: As in `Repository.prune`.
-        keep_daily: As in `Repository.prune`.
-        keep_weekly: As in `Repository.prune`.
-        keep_monthly: As in `Repository.prune`.
-        keep_yearly: As in `Repository.prune`.
-        keep_within: As in `Repository.prune`.
-        max_age: As in `Repository.check`. Without any argument from `every` to `on_report`, the age is not checked.
-        max_drill_age: As in `Repository.check`.
-        strict: As in `backup`.
-        textfile: As in `backup`.
-        metrics_address: As in `backup`.
-        ping_url: As in `backup`.
-        on_report: As in `backup`.
         dry_run: Write nothing. The report has only `JobReport.copy`, with what would be copied.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         JobError: The copy is not whole, a later step has failed, or there is an alert or a warning that fails the run.
         EtcdError: The original has no backup, or the destination belongs to another cluster.
     """
-    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
+    job = JobSettings.read(options)
     variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
     proof = DrillSettings(list_identities(identity), encryption_config, read_accepted(accept)) if drill else None
     step = CopyJob(path, destination, lambda: variables, job, proof, progress, bool(allow_other_cluster))
@@ -173,7 +154,7 @@ class CopyJob:
         core_task = _core.copy_repository(
             self.open_source(),
             _core.Store(core_path(path)),
-            self.job.retention.to_rules(),
+            to_rules(self.job.retention),
             dry_run=dry_run,
             allow_other_cluster=self.allow_other_cluster,
         )

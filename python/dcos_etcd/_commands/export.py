@@ -1,14 +1,15 @@
 """Writes the data of a restore as a snapshot for other tools."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import resolve_path
-from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath, core_path
+from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, core_path
+from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
+from dcos_etcd._calls.options import Encryption, RestoredData
 from dcos_etcd._calls.recipients import read_recipients
-from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.restore import data_options
@@ -20,29 +21,24 @@ if TYPE_CHECKING:
     from dcos_etcd._core_types import Data, FileOptions
 
 
+class _Options(RestoredData, Encryption, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def export(  # noqa: D417 - `restore` describes the others
     path: StrPath,
     file: StrPath,
     *,
     at: Time = None,
     revision: Revision = None,
-    prefix: Key | Iterable[Key] | None = None,
-    exclude_prefix: Key | Iterable[Key] | None = None,
-    compact: bool = False,
-    disable_auth: bool = False,
-    drop_leases: bool = False,
-    bump_revision: int | None = None,
-    mark_compacted: bool = True,  # noqa: ARG001
     skip_hash_check: bool = False,
     salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
-    recipients: str | Iterable[str] = (),
-    recipients_file: StrPath | Iterable[StrPath] | None = None,
-    no_encryption: bool = False,
     accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> StartableTask[ExportReport]:
     """Write the data that `restore` would give a member as one file, which etcdutl, k3s and others restore.
 
@@ -58,9 +54,9 @@ def export(  # noqa: D417 - `restore` describes the others
         file: The new file or URL, which must not exist. `.zip`, `.gz` and `.zst` pack a snapshot, and `.tar.zst`,
             `.tar.gz` and `.tar` are the archives of `backup`. Any other name gets a plain snapshot with its SHA-256.
         recipients: As in `backup`. The variables count only for a URL, and for a name that ends with `.age`.
-        recipients_file: As in `backup`.
         no_encryption: As in `backup`. It also allows the data of an encrypted backup in a bucket as plaintext.
         dry_run: Check the data and the name, and write nothing.
+        **options: The shared options.
 
     Raises:
         ArchiveExistsError: `file` already exists.
@@ -68,9 +64,8 @@ def export(  # noqa: D417 - `restore` describes the others
         RiskError: The export has a risk that is not in `accept`.
     """
     moment = choose_moment(at, revision)
-    rewrite = Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases)
-    options: FileOptions = {
-        **data_options(moment, rewrite, bump_revision, salvage, identity),
+    for_core: FileOptions = {
+        **data_options(moment, options, salvage, identity),
         "accept": read_accepted(accept),
         "skip_hash_check": skip_hash_check,
         "dry_run": dry_run,
@@ -78,10 +73,9 @@ def export(  # noqa: D417 - `restore` describes the others
     target = core_path(file)
     # The variables are set for backups, and other tools restore only plain snapshots. So a local name decides.
     uses_variables = target.lower().endswith(f".{_core.ENCRYPTED_EXTENSION}") or _core.is_object_url(target)
-    keys, warnings = read_recipients(
-        recipients, recipients_file, no_encryption=no_encryption, uses_variables=uses_variables
-    )
-    core_task = _core.export_file(moment.source(path), target, options, recipients=keys, no_encryption=no_encryption)
+    keys, warnings = read_recipients(options, uses_variables=uses_variables)
+    no_encryption = options["no_encryption"]
+    core_task = _core.export_file(moment.source(path), target, for_core, recipients=keys, no_encryption=no_encryption)
 
     def build_report(core_report: Data[ExportReport]) -> ExportReport:
         return add_problems(build_model(ExportReport, core_report), warnings)

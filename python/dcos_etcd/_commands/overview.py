@@ -5,12 +5,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
-from typing import Any
+from typing import Any, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, core_path, read_identities, to_seconds
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Checks
 from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking
 from dcos_etcd._commands.check import to_max_ages
 from dcos_etcd._commands.retention import MAX_AGE
@@ -22,17 +24,18 @@ lazy from dcos_etcd._commands.job.failures import describe_failure
 lazy from dcos_etcd._commands.metrics import Reading, format_metrics, write_textfile
 
 
+class _Options(Checks, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def check(
     paths: StrPath | Iterable[StrPath],
     *,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
     identity: IdentityFiles = None,
     read_all: bool = False,
-    strict: bool = False,
     timeout: Duration | None = None,
-    textfile: StrPath | None = None,
+    **options: Unpack[_Options],
 ) -> Task[Overview]:
     """Check several repositories in parallel, and return one row for each.
 
@@ -46,26 +49,24 @@ def check(
 
     Args:
         paths: Repositories, and folders or prefixes that hold repositories. One path, or a list.
-        max_age: As in `Repository.check`.
-        max_drill_age: As in `Repository.check`.
         identity: As in `Repository.check`. Pass a list with the private keys of all clusters.
         read_all: As in `Repository.check`.
-        strict: As in `Repository.check`.
         timeout: The time after which the check of a repository counts as failed. `None` means two minutes, but no
             limit for a single repository and with `read_all`.
-        textfile: A file that is replaced with the metrics of all repositories, for Prometheus.
+        **options: The shared options.
     """
     given = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
     if not given:
         raise InvalidArgumentError("paths: the list is empty; name a repository, or a folder that holds some")
+    max_age, textfile = options["max_age"], options["textfile"]
     core_task = _core.check_repositories(
         [core_path(clean_repository_path(path)) for path in given],
         identities=read_identities(identity),
         read_all=read_all,
         timeout=None if timeout is None else to_seconds("timeout", timeout),
-        **to_max_ages(MAX_AGE if max_age is None else max_age, max_drill_age),
+        **to_max_ages(MAX_AGE if max_age is None else max_age, options["max_drill_age"]),
     )
-    task = StartableTask(core_task, lambda found: _build_overview(*found, strict=bool(strict)))
+    task = StartableTask(core_task, lambda found: _build_overview(*found, strict=bool(options["strict"])))
     return task if textfile is None else FollowedTask(task, partial(_write, clean_local_path("textfile", textfile)))
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import identity_flags, path_word, quote
@@ -13,11 +13,8 @@ from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
     ClusterAccess,
-    Duration,
     IdentityFiles,
     Key,
     ProgressArgument,
@@ -27,15 +24,18 @@ from dcos_etcd._calls.arguments import (
     encode_keys,
     list_identities,
 )
+from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Revision, Revisions, Time, check_revisions
+from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.read import Snapshot
 from dcos_etcd._commands.route import Route
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
+from dcos_etcd._core import PutBackPlan as CorePlan
 from dcos_etcd.exceptions import InvalidArgumentError, PutBackRefusal
-from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, Tls
+from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import WithProblems, make_problem, make_problems, read_problems
 from dcos_etcd.models.put_back import unanswered_warning
@@ -47,7 +47,11 @@ if TYPE_CHECKING:
 _COMPLETION_NOTE = "all changes were written to the cluster"
 
 
+class _Options(Connection, Containers, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def put_back(
     path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
@@ -65,15 +69,8 @@ def put_back(
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[PutBackReport]:
     """Write keys of a snapshot to a live cluster. This does the same as `plan_put_back` and then `apply`.
 
@@ -102,16 +99,10 @@ def put_back(
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
             checked.
         identity: The file with the private key, if the snapshot is encrypted.
-        containers: The Docker containers of the members, instead of `endpoints`.
-        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
-        context: The context of kubectl for `statefulset`.
-        image: The image of dcos-etcd that runs next to these members.
-        tls: The certificates.
         user: Name and password. The user must be able to read and write all keys with this prefix. If a changed key has
             a lease, the user must also be able to write all other keys of that lease.
-        dial_timeout: The timeout for a connection.
-        command_timeout: The timeout for a request.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RiskError: The put-back has a risk that is not in `accept`. Nothing was written.
@@ -122,8 +113,8 @@ def put_back(
     given = None if prefix is None else encode_keys("prefix", prefix)
     key_filter = _choose_keys(given, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    route = Route(access, containers, statefulset, context, image)
+    access = ClusterAccess.read(endpoints, options)
+    route = Route(access, options)
     plan = partial(
         _core.plan_put_back,
         source,
@@ -151,6 +142,7 @@ def put_back(
 
 
 @make_blocking
+@takes(_Options)
 def plan_put_back(
     path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
@@ -168,15 +160,8 @@ def plan_put_back(
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[PutBackPlan]:
     """Plan what `put_back` would write, with the same arguments. Nothing is written.
 
@@ -193,8 +178,8 @@ def plan_put_back(
     given = None if prefix is None else encode_keys("prefix", prefix)
     key_filter = _choose_keys(given, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    route = Route(access, containers, statefulset, context, image)
+    access = ClusterAccess.read(endpoints, options)
+    route = Route(access, options)
     plan = partial(
         _core.plan_put_back,
         source,
@@ -286,7 +271,7 @@ class PutBackPlan(WithProblems, ReportDisplay):
         "revision",
     )
 
-    def __init__(self, core: _core.PutBackPlan) -> None:
+    def __init__(self, core: CorePlan) -> None:
         """Use `plan_put_back` instead."""
         self._core = core
         self._route: Route | None = None

@@ -4,71 +4,46 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from datetime import timedelta
 from functools import wraps
-from typing import Concatenate
+from typing import Concatenate, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
-    STALL_TIMEOUT,
     ClusterAccess,
     Duration,
     ProgressArgument,
-    Rate,
     StrPath,
     core_path,
-    list_includes,
     to_seconds,
 )
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Connection, JobOptions, Saving
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.signatures import Described, read_signature
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd._commands.backup import SaveOptions
 from dcos_etcd._commands.job.settings import JobSettings
-from dcos_etcd._commands.retention import Retention
 lazy from dcos_etcd._calls.background import in_background
 lazy from dcos_etcd._commands.job.recorder import add_upkeep
-lazy from dcos_etcd.models import JobReport, Tls
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
 
 
+class _Options(Connection, Saving, JobOptions, closed=True): ...
+
+
 @make_blocking
-def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of `Repository` has no path
+@takes(_Options)
+def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Repository` has no path
     path: StrPath,
     *,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
-    stall_timeout: Duration = STALL_TIMEOUT,
-    max_rate: Rate = None,
-    recipients: str | Iterable[str] = (),
-    recipients_file: StrPath | Iterable[StrPath] | None = None,
-    no_encryption: bool = False,
-    include: StrPath | Iterable[StrPath] = (),
-    allow_other_cluster: bool = False,
     max_delay: Duration = 1.5,
     backup_every: Duration = timedelta(hours=6),
-    keep_last: int = 0,
-    keep_hourly: int = 0,
-    keep_daily: int = 0,
-    keep_weekly: int = 0,
-    keep_monthly: int = 0,
-    keep_yearly: int = 0,
-    keep_within: Duration | None = None,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
-    strict: bool = False,
-    textfile: StrPath | None = None,
-    metrics_address: str | None = None,
-    ping_url: str | None = None,
-    on_report: Callable[[JobReport], object] | None = None,
     on_start: Callable[[], object] | None = None,
     on_notice: Callable[[str], object] | None = None,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> StartableTask[None]:
     """Record all changes of a cluster, and back it up regularly, until an exception ends the call.
 
@@ -81,8 +56,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     If a server or the repository fails, the call continues when it works again. Errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
 
-    Arguments that are not listed here are the same as in `dcos_etcd.backup`. Each backup is judged on another
-    thread, which also runs the steps of a job and calls `on_report`. A failure is logged, and the recording goes on.
+    Each backup is judged on another thread, which also runs the steps of a job and calls `on_report`, as in
+    `dcos_etcd.backup`. A failure is logged, and the recording goes on.
 
     Args:
         endpoints: The members. If one fails, the next one is used.
@@ -92,6 +67,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
         on_start: A function that is called once, without arguments. All changes after this call are recorded.
         on_notice: A function that is called with each message for a log, for example after a server has failed.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         UnsavedChangesError: The call was stopped, but it is not certain that all changes are saved and have a backup.
@@ -99,24 +75,13 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
             that has stopped the call is the `__cause__`. The call also ends by itself with this error if it needs new
             credentials: etcd keeps denying the login, or the token for the object store has expired.
     """
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    options = SaveOptions.read(
-        stall_timeout=stall_timeout,
-        max_rate=max_rate,
-        recipients=recipients,
-        recipients_file=recipients_file,
-        no_encryption=no_encryption,
-        include=list_includes(include),
-        allow_other_cluster=allow_other_cluster,
-    )
-    issue_problems(options.warnings)
-    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
+    access, saving = ClusterAccess.read(endpoints, options), SaveOptions.read(options)
+    issue_problems(saving.warnings)
     return record_task(
         path,
         access,
-        options,
-        job,
+        saving,
+        JobSettings.read(options),
         max_delay=max_delay,
         backup_every=backup_every,
         on_start=on_start,

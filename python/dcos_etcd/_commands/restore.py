@@ -1,13 +1,12 @@
 """Creates the data directory of one member from a snapshot."""
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Literal, SupportsIndex
+from typing import TYPE_CHECKING, Literal, SupportsIndex, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
-    Key,
     ProgressArgument,
     StrPath,
     check_integer,
@@ -16,7 +15,9 @@ from dcos_etcd._calls.arguments import (
     read_identities,
     to_list,
 )
+from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Moment, Revision, Time, choose_moment
+from dcos_etcd._calls.options import RestoredData
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import REVIEWED, read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
@@ -32,8 +33,12 @@ if TYPE_CHECKING:
 InitialCluster = str | Mapping[str, str | Iterable[str]]
 
 
+class _Options(RestoredData, closed=True): ...
+
+
 @make_blocking
-def restore(  # noqa: PLR0913 - one argument for each flag
+@takes(_Options)
+def restore(
     path: StrPath,
     *,
     at: Time = None,
@@ -47,20 +52,14 @@ def restore(  # noqa: PLR0913 - one argument for each flag
     copy_entries: Iterable[str] = (),
     owner: tuple[int, int] | None = None,
     move_hooks: DataDirMoveHooks | None = None,
-    bump_revision: int | None = None,
-    mark_compacted: bool = True,  # noqa: ARG001
     revision: Revision = None,
-    prefix: Key | Iterable[Key] | None = None,
-    exclude_prefix: Key | Iterable[Key] | None = None,
-    compact: bool = False,
-    disable_auth: bool = False,
-    drop_leases: bool = False,
     skip_hash_check: bool = False,
     salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
     accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> StartableTask[RestoreReport]:
     """Create the data directory of one member of a new cluster from a snapshot.
 
@@ -94,17 +93,8 @@ def restore(  # noqa: PLR0913 - one argument for each flag
             exist.
         owner: The user id and group id that will own the new files.
         move_hooks: An object whose methods are called directly before and after the new directory is moved into place.
-        bump_revision: Raise the revision by this number, and mark all earlier ones as compacted, so that clients notice
-            the restore. `None` chooses at least a billion, and for a single member a revision above all that clients
-            can have seen. 0 gives an exact copy, in which old revisions can be read.
-        mark_compacted: Has no effect, because a raised revision is always marked.
         revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
             have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
-        prefix: Restore only keys that begin with this prefix, or with one of a list, with their history.
-        exclude_prefix: Do not restore keys that begin with this prefix, or with one of a list.
-        compact: Write the database without free pages. Unless `bump_revision` is 0, also drop the old versions of keys.
-        disable_auth: Disable authentication. Users and roles are kept.
-        drop_leases: Remove all leases. The keys are kept, but do not expire any more.
         skip_hash_check: Accept a snapshot without a SHA-256.
         salvage: Save what is left of the corrupt data directory or backup `path`. The path of a good backup also checks
             and completes the data with it. `RestoreReport.salvage` says whether the result is exact.
@@ -112,6 +102,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
         accept: The code of each `Risk` that is intended.
         dry_run: Write nothing. The report lists the steps of the restore.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RestoreDestinationNotEmptyError: `data_dir` or `wal_dir` is not empty.
@@ -129,8 +120,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
     if initial_advertise_peer_urls is not None:
         advertised = ",".join(to_list(initial_advertise_peer_urls))
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
-    rewrite = Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases)
-    options: RestoreOptions = {
+    for_core: RestoreOptions = {
         "data_dir": data_dir,
         "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
         "existing": existing,
@@ -140,7 +130,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
         "initial_cluster": cluster,
         "initial_advertise_peer_urls": advertised,
         "initial_cluster_token": "etcd-cluster" if initial_cluster_token is None else initial_cluster_token,
-        **data_options(moment, rewrite, bump_revision, salvage, identity),
+        **data_options(moment, options, salvage, identity),
         "accept": read_accepted(accept),
         "is_inner": accept is REVIEWED,
         "skip_hash_check": skip_hash_check,
@@ -149,7 +139,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
     hooks = (
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
-    core_task = _core.restore_snapshot(moment.source(path), options, has_hooks=bool(hooks))
+    core_task = _core.restore_snapshot(moment.source(path), for_core, has_hooks=bool(hooks))
     note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
     unfinished = recovery_warnings()
 
@@ -161,12 +151,12 @@ def restore(  # noqa: PLR0913 - one argument for each flag
 
 def data_options(
     moment: Moment,
-    rewrite: Rewrite,
-    bump_revision: int | None,
+    options: RestoredData,
     salvage: bool | StrPath,  # noqa: FBT001 - the value of an argument
     identity: IdentityFiles,
 ) -> DataOptions:
     """Convert the arguments that `restore` and `export` share for the core, except the plain switches."""
+    rewrite, bump_revision = Rewrite.read(options), options["bump_revision"]
     return {
         "at": moment.at,
         "is_age": moment.is_relative,

@@ -2,9 +2,10 @@
 
 import math
 from datetime import timedelta
-from typing import NamedTuple
 
 from dcos_etcd._calls.arguments import Duration, check_integer, parse_argument, to_seconds
+from dcos_etcd._calls.keywords import list_options
+from dcos_etcd._calls.options import Keep
 from dcos_etcd._calls.quantities import parse_window
 from dcos_etcd.exceptions import InvalidArgumentError
 
@@ -15,25 +16,13 @@ _DEFAULT_WINDOW = timedelta(days=2)
 """A count alone would delete the last backup before a mistake, often before anybody has noticed that mistake."""
 
 
-class Retention(NamedTuple):
-    """A retention policy. Each field is the argument with the prefix `keep_`."""
-
-    last: int = 0
-    hourly: int = 0
-    daily: int = 0
-    weekly: int = 0
-    monthly: int = 0
-    yearly: int = 0
-    within: Duration | None = None
-
-    def to_rules(self) -> dict[str, int]:
-        """Check the arguments, and return them as the core takes them."""
-        counts = self._asdict()
-        window = counts.pop("within")
-        rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-        if window is None:
-            window = _DEFAULT_WINDOW if any(rules.values()) else 0
-        return {**rules, "within_seconds": math.ceil(_read_window(window))}
+def to_rules(keep: Keep) -> dict[str, int]:
+    """Check the options `keep_*`, and return them as the core takes them. An omitted one keeps nothing."""
+    counts = (name for name in list_options(Keep) if name != "keep_within")
+    rules = {name.removeprefix("keep_"): check_integer(name, keep.get(name, 0), bits=32) for name in counts}
+    if (window := keep.get("keep_within")) is None:
+        window = _DEFAULT_WINDOW if any(rules.values()) else 0
+    return {**rules, "within_seconds": math.ceil(_read_window(window))}
 
 
 def _read_window(window: Duration) -> float:

@@ -1,12 +1,14 @@
 """The way to a running cluster: straight to its endpoints, or through a tunnel to its containers."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import is_dataclass
 from functools import partial
 
 from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
+from dcos_etcd._calls.keywords import list_options
+from dcos_etcd._calls.options import Containers
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, Task
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -14,23 +16,20 @@ from dcos_etcd.models._problems import add_problems, make_problem
 lazy from dcos_etcd._cluster.fleet.tunnel import Tunnel
 
 
+def has_containers(options: Containers) -> bool:
+    return any(options.get(name) is not None for name in list_options(Containers))
+
+
 class Route:
     """The checked arguments with which a function reaches etcd. `help(dcos_etcd)` describes them."""
 
-    def __init__(
-        self,
-        access: ClusterAccess,
-        containers: str | Iterable[str] | None,
-        statefulset: str | None,
-        context: str | None,
-        image: str | None,
-        *,
-        kubeconfig: str | None = None,
-    ) -> None:
+    def __init__(self, access: ClusterAccess, options: Containers | None = None, kubeconfig: str | None = None) -> None:
         self._access = access
         self._tunnel: Tunnel | None = None
-        if (containers, statefulset, context, image) == (None, None, None, None):
+        if not options or not has_containers(options):
             return
+        containers, statefulset = options.get("containers"), options.get("statefulset")
+        context, image = options.get("context"), options.get("image")
         self._tunnel = Tunnel(
             containers, statefulset, context, image, tls=access.tls, user=access.user, kubeconfig=kubeconfig
         )

@@ -22,6 +22,7 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.moments import Moment, Revision, Source, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.tasks import hide_frames, run_quietly, run_raw
+from dcos_etcd._core import SnapshotReader
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, KeyNotFoundError
 from dcos_etcd.models import Entry, HashKv, SnapshotStats
 lazy from dcos_etcd.kubernetes import Cluster
@@ -29,11 +30,12 @@ lazy from dcos_etcd.kubernetes import Cluster
 if TYPE_CHECKING:
     from dcos_etcd._core_types import EntryFields
 
-    class ArrowStream(Protocol):
-        """A table that can be read through Arrow's PyCapsule interface."""
 
-        def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-            """Return a stream of record batches."""
+class ArrowStream(Protocol):
+    """A table that can be read through Arrow's PyCapsule interface."""
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        """Return a stream of record batches."""
 
 
 # The maximum number of parts in a prefix that `stats` tries if `depth` is not given.
@@ -57,7 +59,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
     __slots__ = ("_at", "_chosen_revision", "_core", "_origin", "revision")
 
-    def __init__(self, core: _core.SnapshotReader, revision: int) -> None:
+    def __init__(self, core: SnapshotReader, revision: int) -> None:
         """Use `Snapshot.at_revision` instead."""
         self._core = core
         self.revision: Final = revision
@@ -78,7 +80,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def __hash__(self) -> int:
         return object.__hash__(self)
 
-    def _indexed(self) -> _core.SnapshotReader:
+    def _indexed(self) -> SnapshotReader:
         """Return the reader of the Rust core. The first call builds its index, which may take long."""
         if not self._core.has_index():
             run_raw(self._core.build_index())
@@ -370,7 +372,7 @@ def core_snapshot(
     suffix: str = "",
     *,
     only_reads: bool = False,
-) -> tuple[_core.SnapshotReader | tuple[Source, int | None, _core.Identities], Moment]:
+) -> tuple[SnapshotReader | tuple[Source, int | None, _core.Identities], Moment]:
     """Convert a snapshot argument for the Rust core, and choose its moment.
 
     An open snapshot becomes its core reader, and is read at its own revision by default. A path becomes the tuple

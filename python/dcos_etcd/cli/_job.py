@@ -3,17 +3,17 @@
 import argparse
 from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
-from datetime import timedelta
 from functools import partial
 from typing import Any
 
 from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._calls.keywords import list_options
+from dcos_etcd._calls.options import Checks, JobOptions
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._commands.job.settings import JobSettings
-from dcos_etcd._commands.retention import MAX_AGE, Retention
 from dcos_etcd.cli._output import current_outcome, print_json, print_problems, print_warning, would
-from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.options import add_options, read_options
 from dcos_etcd.cli._ping import add_ping_flag
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import EtcdError
@@ -27,33 +27,6 @@ _JOB = (
 )
 
 
-def add_keep_flags(parser: argparse._ActionsContainer) -> None:
-    for rule, kept in (
-        ("last", "the N newest backups"),
-        ("hourly", "the newest backup of each of the last N hours that have one"),
-        ("daily", "the newest backup of each of the last N days (in UTC) that have one"),
-        ("weekly", "the newest backup of each of the last N weeks (Monday to Sunday) that have one"),
-        ("monthly", "the newest backup of each of the last N months that have one"),
-        ("yearly", "the newest backup of each of the last N years that have one"),
-    ):
-        parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
-    parser.add_argument(
-        "--keep-within",
-        metavar="DURATION",
-        type=lambda text: timedelta(seconds=shared.parse_window(text)),
-        help="keep the last DURATION restorable, counted from the newest backup; 0 turns this off "
-        "(default with another --keep flag: 2d)",
-    )
-
-
-def add_check_flags(parser: argparse._ActionsContainer, max_age: str = MAX_AGE) -> None:
-    shared.add_duration_flag(parser, "--max-age", f"fail if the newest saved data is older (default {max_age})")
-    shared.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
-    parser.add_argument(
-        "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
-    )
-
-
 def add_job_flags(
     parser: argparse.ArgumentParser,
     description: str = _JOB,
@@ -62,27 +35,14 @@ def add_job_flags(
     """Add the flags for the steps after each backup or copy, and return their group."""
     add_ping_flag(parser)
     group = parser.add_argument_group("job flags", description)
-    add_keep_flags(group)
-    add_check_flags(group, MAX_AGE + max_age)
-    group.add_argument(
-        "--strict",
-        action="store_true",
-        help="also fail after the warnings that a healthy cluster can cause, such as deleted keys or a restore",
-    )
-    group.add_argument("--metrics-address", metavar="HOST:PORT", help="let a service answer at /metrics and /healthz")
+    max_age = list_options(Checks)["max_age"].help.replace(")", f"{max_age})")
+    add_options(group, JobOptions, ["ping_url"], max_age=max_age)
     return group
-
-
-def read_keep_flags(flags: argparse.Namespace) -> dict[str, Any]:
-    return {f"keep_{rule}": getattr(flags, f"keep_{rule}") for rule in Retention._fields}
 
 
 def read_job_flags(flags: argparse.Namespace) -> JobSettings:
     """Return the settings, without `--ping-url`: a single run also reports signals and failed output there."""
-    retention = Retention(*read_keep_flags(flags).values())
-    return JobSettings(
-        retention, flags.max_age, flags.max_drill_age, flags.textfile, flags.metrics_address, strict=flags.strict
-    )
+    return JobSettings.read(read_options(flags, JobOptions))._replace(ping_url=None)
 
 
 def plan_job(path: str, settings: JobSettings) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import dcos_etcd
 from dcos_etcd._base.output.formats import escape_line
+from dcos_etcd._calls.options import Hosts
 from dcos_etcd._calls.progress import clear_progress_line
 from dcos_etcd._cluster.fleet.access import TIMEOUT
 from dcos_etcd._cluster.fleet.progress import open_progress
@@ -17,6 +18,7 @@ from dcos_etcd.cli._output import UsageError, print_warnings, write_line
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_endpoints, read_user
 from dcos_etcd.cli._parsing.env_file import FROM_FILES
+from dcos_etcd.cli._parsing.options import add_container_flags, add_options
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import RecoveryProgress
 
@@ -25,8 +27,9 @@ _PATIENCE = 2.0
 
 
 def add_member_flags(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument_group("flags for the members").add_argument
-    shared.add_transport_flags(add)
+    group = parser.add_argument_group("flags for the members")
+    add_options(group, Hosts)
+    add = group.add_argument
     add(
         "--endpoints",
         metavar="URL,...",
@@ -51,7 +54,7 @@ def add_member_flags(parser: argparse.ArgumentParser) -> None:
     )
     add_secret("--key", metavar="FILE", help="for containers: private key of --cert")
     add_secret("--server-name", metavar="NAME", help="for containers, with --cacert: host name in etcd's certificate")
-    shared.add_container_flags(parser)
+    add_container_flags(parser)
 
 
 def read_access(flags: argparse.Namespace) -> dict[str, Any]:

@@ -11,23 +11,13 @@ from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.arguments import PING_SCHEMES
 from dcos_etcd.cli._output import DONE, FAILED, current_outcome, describe_error, end_output, print_warning, would
 from dcos_etcd.exceptions import EtcdError
+lazy from dcos_etcd._calls.options import Ping
 lazy from dcos_etcd._commands.ping import ping
+lazy from dcos_etcd.cli._parsing.options import add_options
 
 
 def add_ping_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--ping-url",
-        metavar="URL",
-        type=_check_scheme,
-        help="call URL after a success, and URL/fail with the error message after a failure",
-    )
-
-
-def _check_scheme(url: str) -> str:
-    # The URL is a secret, so no message contains it.
-    if not url.startswith(PING_SCHEMES):
-        raise argparse.ArgumentTypeError("the URL must begin with https:// or http://")
-    return url
+    add_options(parser, Ping)
 
 
 def with_ping(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argparse.Namespace], int]:

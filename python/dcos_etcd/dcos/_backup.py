@@ -67,7 +67,7 @@ class MasterRoute(Route):
     def __init__(self, dial_timeout: Duration, command_timeout: Duration, root: StrPath = "/") -> None:
         self._master = master = local_master.read_local_master(root)
         access = ClusterAccess(_list_endpoints(master), master.tls, None, dial_timeout, command_timeout)
-        super().__init__(access, None, None, None, None)
+        super().__init__(access)
 
     def run[R](self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
         task = super().run(create)

@@ -9,7 +9,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, using
 from dcos_etcd._base.output.options import option
@@ -37,9 +39,6 @@ from dcos_etcd.models.advice import (
     join,
 )
 from dcos_etcd.models.diagnosis import LATER
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 _REPLACED = ("cluster-id-mismatch", "even-voter-count")
 """`masters-split` and `master-not-restored` say more than the first. The second only follows from a missing master."""

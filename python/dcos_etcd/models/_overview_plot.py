@@ -2,13 +2,12 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.output import charts
 lazy from dcos_etcd.models import Overview, RecordingGap, RestorableRange
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 _BAR_HEIGHT = 0.36
 # The marks of drills stand above the bar of their repository.

@@ -7,6 +7,8 @@ from functools import partial
 from operator import add
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+lazy from matplotlib.axes import Axes
+
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     escape_bytes,
@@ -22,10 +24,6 @@ from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
 
 _SECONDS_PER_DAY = 86400
 _MIN_SHOWN_SECONDS = 2

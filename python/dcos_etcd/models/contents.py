@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
@@ -14,10 +16,6 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportT
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models.cluster import Member
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
 
 # The maximum length of a value in `repr(entry)`. A longer value would fill the screen in a notebook.
 _MAX_BYTES_IN_REPR = 200

@@ -2,7 +2,9 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
@@ -21,10 +23,6 @@ from dcos_etcd._base.output.printable import (
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.advice import AdviceStep, add_ask, format_advice, list_lines
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
 
 # The advice of findings that have no fix of their own yet. The text report gives such a finding one line.
 FOLLOW_FIRST = "First follow the advice of the first finding."

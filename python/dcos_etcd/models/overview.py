@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.output.formats import format_age, format_count, format_size, format_time
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
@@ -12,9 +14,6 @@ from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import DrillResult, RecordingGap, RepositoryAlarm, RepositoryCheck, RestorableRange
 lazy from dcos_etcd._base.output.frames import import_pandas
 lazy from dcos_etcd.models._overview_plot import plot_overview
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 _HIDDEN = {"json": False}
 
@@ -82,9 +81,9 @@ class CheckedRepository(WithProblems):
         return (
             self.name,
             self._name_verdict(),
-            until and format_time(until),
-            until and format_age(now - until),
-            drilled and f"{format_time(drilled)}, in {self.last_drill_seconds:.1f} s",
+            None if until is None else format_time(until),
+            None if until is None else format_age(now - until),
+            None if drilled is None else f"{format_time(drilled)}, in {self.last_drill_seconds:.1f} s",
             None if self.size is None else format_size(self.size),
             None if self.encrypted is None else "yes" if self.encrypted else "no",
         )

@@ -635,7 +635,7 @@ def list_facts(report: BackupList | RepositoryCheck) -> list[tuple[str, str | No
     )
     return [
         ("repository", report.repository),
-        ("restorable until", until and format_time(until)),
+        ("restorable until", None if until is None else format_time(until)),
         ("last passed drill", drilled),
     ]
 

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple, get_args, get_origin
 import dcos_etcd
 from dcos_etcd import aio, dcos, kubernetes, testing
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._calls import options
 from dcos_etcd._calls.signatures import read_signature
 from dcos_etcd.cli._parsing.groups import _GROUPS
 from dcos_etcd.cli._parsing.help import COMMANDS
@@ -244,11 +245,18 @@ def format_default(value: object) -> str:
     return repr(value).replace("'", '"')
 
 
+SHARED_TYPES = {
+    field.target.id: field.annotation.slice.elts[0]
+    for field in ast.walk(ast.parse(inspect.getsource(options).replace('["JobReport"]', "[JobReport]")))
+    if isinstance(field, ast.AnnAssign) and ast.unparse(field.annotation).startswith("Annotated")
+}
+
+
 def format_signature(name: str, function: Any, *, is_method: bool = False) -> str:
     """Returns the signature of a function. Blocking functions return the result of the task that they wrap."""
     innermost = inspect.unwrap(function)
     tree = parse_definition(inspect.unwrap(getattr(innermost, "_like", innermost)))
-    annotations = {one.arg: one.annotation for one in ast.walk(tree.args) if isinstance(one, ast.arg)}
+    annotations = SHARED_TYPES | {one.arg: one.annotation for one in ast.walk(tree.args) if isinstance(one, ast.arg)}
     signature, parts = read_signature(function), []
     for one in list(signature.parameters.values())[is_method:]:
         if one.kind == one.KEYWORD_ONLY and not any(part.startswith("*") for part in parts):

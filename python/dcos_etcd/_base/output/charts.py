@@ -1,14 +1,11 @@
 """The parts that all charts share: colors, axes and labels. matplotlib is imported at the first use."""
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.axes import Axes
 
 from dcos_etcd._base.errors import MissingDependencyError
 from dcos_etcd._base.output.formats import format_size
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
 
 # The chart colors are readable on light and dark backgrounds, and also for people with color blindness.
 LIVE_COLOR, HISTORY_COLOR, FREE_COLOR = "#4a90d9", "#e0913a", "#9aa5b1"

@@ -3,13 +3,11 @@
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import TypeAlias, cast
+from typing import TypeAlias, Unpack, cast
 
 from dcos_etcd._base.output.commands import with_flags
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
     ClusterAccess,
     Duration,
     StrPath,
@@ -18,13 +16,15 @@ from dcos_etcd._calls.arguments import (
     to_seconds,
 )
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.progress import check_callback, open_line
 from dcos_etcd._calls.quantities import parse_size
 from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import DefragProgress, DefragReport, Tls
+from dcos_etcd.models import DefragProgress, DefragReport
 lazy from dcos_etcd._cluster.defrag import cluster, plan, run
 lazy from dcos_etcd._cluster.defrag.plan import Request
 
@@ -33,18 +33,14 @@ ProgressArgument: TypeAlias = bool | Callable[[DefragProgress], object] | None
 TIMEOUT = 600.0
 
 
+class _Options(Connection, Containers, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def defrag(
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     compact: bool = False,
     repository: StrPath | None = None,
     min_gain: int | str = 0,
@@ -52,6 +48,7 @@ def defrag(
     timeout: Duration = TIMEOUT,
     dry_run: bool = False,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[DefragReport]:
     """Free the unused space of each member while the cluster serves, and clear the alarm `NOSPACE` if there is room.
 
@@ -65,14 +62,7 @@ def defrag(
 
     Args:
         endpoints: Any member. The others are found through its list.
-        containers: The Docker containers of the members, instead of `endpoints`.
-        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
-        context: The context of kubectl for `statefulset`.
-        image: The image of dcos-etcd that runs next to these members.
-        tls: The certificates.
         user: Name and password. The user needs the role root.
-        dial_timeout: The timeout for a connection.
-        command_timeout: The timeout for a short request.
         compact: First drop the old versions of all keys. Later backups then have no earlier change for `log`.
         repository: With `compact`, first wait until the recorder of this repository has saved all changes.
         min_gain: Skip a member with fewer free bytes, unless the alarm is active. Also text such as `"100 MiB"`.
@@ -80,6 +70,7 @@ def defrag(
         timeout: The timeout for each long step of a member, for a running backup, and for the recorder.
         dry_run: Return the plan, and change nothing.
         progress: `True` draws a line in a terminal. A function is called with each `DefragProgress`.
+        **options: The shared options.
 
     Raises:
         DefragError: The cluster is not healthy, a disk on this machine is too full, or this etcd could corrupt data.
@@ -88,8 +79,8 @@ def defrag(
     request = Request(
         compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain), member=member
     )
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    route = Route(access, containers, statefulset, context, image)
+    access = ClusterAccess.read(endpoints, options)
+    route = Route(access, options)
     return defrag_task(route, request, timeout, dry_run=dry_run, progress=progress)
 
 

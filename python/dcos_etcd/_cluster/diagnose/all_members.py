@@ -1,15 +1,17 @@
 """Diagnoses a whole cluster through the agents of its machines. Changes nothing."""
 
 import socket
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, Unpack
 
 from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, name_members_option, using
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, Duration, to_list, to_seconds
+from dcos_etcd._calls.arguments import to_list, to_seconds
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Login, Machines
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.advice.adviser import Adviser
@@ -20,7 +22,7 @@ from dcos_etcd._cluster.diagnose.viewpoints import add_viewpoints
 from dcos_etcd._cluster.examine import peers, sources
 from dcos_etcd._cluster.examine.local import Examination
 from dcos_etcd._cluster.fleet import examination, membership
-from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, check_hosts, planning, read_access
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
 from dcos_etcd._cluster.fleet.surveys import check_one_cluster, survey_hosts
@@ -31,7 +33,7 @@ from dcos_etcd._cluster.judge.verdict import Verdict
 from dcos_etcd._machine.system import is_local, resolve, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Diagnosis, Finding, Tls
+from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import (
     join,
 )
@@ -46,24 +48,18 @@ class _Request:
     timeouts: Mapping[str, Any]
 
 
+class _Options(Machines, Login, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def diagnose_all_members(
     hosts: str | Iterable[str] | None = None,
     *,
     without: str | Iterable[str] = (),
-    unit: str | None = None,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     accept: str | Iterable[str] = (),
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[Diagnosis]:
     """Examine every member, as `dcos-etcdctl diagnostic --all-members` does. Nothing is changed.
 
@@ -77,31 +73,19 @@ def diagnose_all_members(
     Args:
         hosts: The machines. By default, they are the masters of DC/OS, or else this machine and those that it lists.
         without: Members that are gone for good.
-        unit: As in `plan_recovery`.
-        ssh: See `help(dcos_etcd)`.
-        remote_command: See `help(dcos_etcd)`.
-        containers: See `help(dcos_etcd)`.
-        statefulset: See `help(dcos_etcd)`.
-        context: See `help(dcos_etcd)`.
-        image: See `help(dcos_etcd)`.
-        client_tls: See `help(dcos_etcd)`.
-        user: See `help(dcos_etcd)`.
-        dial_timeout: As in `diagnose`.
-        command_timeout: As in `diagnose`.
         accept: As in `diagnose`.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RecoveryError: No machine could be examined, or the named members are in different clusters.
     """
     timeouts = {
-        "dial_timeout": to_seconds("dial_timeout", dial_timeout),
-        "command_timeout": to_seconds("command_timeout", command_timeout),
+        "dial_timeout": to_seconds("dial_timeout", options["dial_timeout"]),
+        "command_timeout": to_seconds("command_timeout", options["command_timeout"]),
     }
-    request = _Request(hosts=check_hosts(hosts), without=to_list(without), unit=unit, timeouts=timeouts)
-    access = check_access(
-        ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
-    )
+    request = _Request(hosts=check_hosts(hosts), without=to_list(without), unit=options["unit"], timeouts=timeouts)
+    access = read_access(hosts, options, TIMEOUT)
     return Job(partial(_diagnose, access, request, read_doubts(accept)), open_progress(progress))
 
 

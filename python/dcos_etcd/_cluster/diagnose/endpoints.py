@@ -1,40 +1,40 @@
 """Checks the health of a live cluster, and lists its members."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.options import either
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
     ClusterAccess,
-    Duration,
     to_list,
 )
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Connection
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_task
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.examine.answers import DiagnosisTask, choose_flags, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
-from dcos_etcd.models import Diagnosis, MemberList, Tls
+from dcos_etcd.models import Diagnosis, MemberList
 lazy from dcos_etcd._cluster.diagnose.repairs import add_repairs
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import DiagnosisResult
 
 
+class _Options(Connection, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def diagnose(
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     expected_members: str | Iterable[str] = (),
     accept: str | Iterable[str] = (),
+    **options: Unpack[_Options],
 ) -> Task[Diagnosis]:
     """Check the health of a cluster. All members are queried at the same time.
 
@@ -51,7 +51,7 @@ def diagnose(
     An unreachable member does not raise an exception. It is one of the findings in the result. So is a recovery that is
     unfinished on this machine. `diagnose_member` also examines the member of this machine.
     """
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess.read(endpoints, options)
     accepted = read_doubts(accept)
     core_task = _core.diagnose_cluster(
         access=access,
@@ -75,13 +75,10 @@ def build_diagnosis(result: DiagnosisResult) -> Diagnosis:
 
 
 @make_blocking
+@takes(_Options)
 def member_list(
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
-    *,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
+    **options: Unpack[_Options],
 ) -> StartableTask[MemberList]:
     """List the members of a cluster, like `etcdctl member list`. The first endpoint that returns them is used.
 
@@ -91,5 +88,5 @@ def member_list(
 
     `help(dcos_etcd)` describes the arguments.
     """
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess.read(endpoints, options)
     return model_task(MemberList, _core.request_member_list(access=access))

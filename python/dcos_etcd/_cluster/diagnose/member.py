@@ -3,12 +3,14 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess, Duration, StrPath
+from dcos_etcd._calls.arguments import ClusterAccess, StrPath
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Login
 from dcos_etcd._calls.tasks import BlockingTask, Task, make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
@@ -27,15 +29,17 @@ from dcos_etcd.models import Diagnosis, Finding, MemberSetup
 from dcos_etcd.models.advice import join
 
 
+class _Options(Login, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def diagnose_member(
     setup: MemberSetup | None = None,
     *,
     data_dir: StrPath | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     accept: str | Iterable[str] = (),
+    **options: Unpack[_Options],
 ) -> Task[Diagnosis]:
     """Check the etcd of this machine and its cluster, as `dcos-etcdctl diagnostic` does without `--endpoints`.
 
@@ -51,10 +55,8 @@ def diagnose_member(
     Args:
         setup: A result of `discover_member`. `None` searches the member.
         data_dir: The data directory in the volume of a container, instead of `setup`.
-        user: As in `diagnose`.
-        dial_timeout: As in `diagnose`.
-        command_timeout: As in `diagnose`.
         accept: As in `diagnose`.
+        **options: The shared options.
 
     Raises:
         DiscoveryError: No member was found, or its settings can't be read.
@@ -63,11 +65,10 @@ def diagnose_member(
         raise InvalidArgumentError("setup: pass a result of discover_member(); for endpoints, call diagnose()")
     if setup and data_dir:
         raise InvalidArgumentError("setup and data_dir can't be combined; pass one of them")
-    connection = {"user": user, "dial_timeout": dial_timeout, "command_timeout": command_timeout}
     accepted = read_doubts(accept)
 
     def work() -> Diagnosis:
-        return require_certainty(examine(setup or find_member(data_dir), connection, is_named=bool(data_dir)), accepted)
+        return require_certainty(examine(setup or find_member(data_dir), options, is_named=bool(data_dir)), accepted)
 
     return BlockingTask(work)
 

@@ -4,7 +4,7 @@ from collections.abc import Generator, Iterable, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, using
 from dcos_etcd._base.output.options import option
@@ -19,6 +19,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import MemberSetup, Tls
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
+lazy from dcos_etcd._calls.options import Machines
 lazy from dcos_etcd._cluster.fleet.docker import Docker
 lazy from dcos_etcd._cluster.fleet.kubectl import Kubectl
 
@@ -49,6 +50,12 @@ def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
     if twice := [host for host in listed if listed.count(host) > 1]:
         raise InvalidArgumentError(f"{option('hosts')}: {twice[0]} is listed twice")
     return listed
+
+
+def read_access(hosts: str | Iterable[str] | None, options: Machines, timeout: Duration) -> Access:
+    """Check the arguments with which a public function reaches the members."""
+    chosen: dict[str, Any] = {name: value for name, value in options.items() if name in Choice._fields}
+    return check_access(options["ssh"], options["remote_command"], options["user"], timeout, Choice(hosts, **chosen))
 
 
 def check_access(

@@ -2,25 +2,27 @@
 
 import os
 import weakref
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import Literal
+from typing import Literal, Unpack
 
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath, as_local_path, check_salvage, to_list
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, as_local_path, check_salvage, to_list
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Revision, Time
+from dcos_etcd._calls.options import Changes, Machines
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.examine.survey import Survey
-from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, check_hosts, planning, read_access
 from dcos_etcd._cluster.fleet.hosts import Access
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
 from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
@@ -35,7 +37,7 @@ from dcos_etcd._machine.journal import Recovery
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Survivor, Wording
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import RecoveryReport, Salvage, Tls
+from dcos_etcd.models import RecoveryReport, Salvage
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.advice import (
     Advice,
@@ -161,8 +163,12 @@ class RecoveryPlan(WithRisks, TabularReport):
         return PrintableReport("Recovery plan", blocks, self._omit_risks())
 
 
+class _NewOptions(Changes, Machines, closed=True): ...
+
+
 @make_blocking
-def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach the members
+@takes(_NewOptions)
+def plan_recovery(
     path: StrPath | None = None,
     *,
     hosts: str | Iterable[str] | None = None,
@@ -173,24 +179,11 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     revision: Revision = None,
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
-    prefix: Key | Iterable[Key] | None = None,
-    exclude_prefix: Key | Iterable[Key] | None = None,
-    compact: bool = False,
-    disable_auth: bool = False,
-    drop_leases: bool = False,
-    unit: str | None = None,
     skip_peer_check: bool = False,
     dry_run: bool = False,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_NewOptions],
 ) -> Job[RecoveryPlan]:
     """Choose the data for a whole cluster, and check all its members. Nothing is changed before `RecoveryPlan.apply`.
 
@@ -210,24 +203,11 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         revision: As in `restore`.
         identity: As in `verify`. The members don't need the key.
         skip_hash_check: As in `restore`.
-        prefix: As in `restore`.
-        exclude_prefix: As in `restore`.
-        compact: As in `restore`.
-        disable_auth: As in `restore`.
-        drop_leases: As in `restore`.
-        unit: The systemd unit of etcd, if the machines have several.
         skip_peer_check: Do not check that the members can listen, and can reach each other with their certificates.
         dry_run: Make a plan that is only read, and can't be applied. That saves the time to pack and fetch the data.
-        ssh: See `help(dcos_etcd)`.
-        remote_command: See `help(dcos_etcd)`.
-        containers: See `help(dcos_etcd)`.
-        statefulset: See `help(dcos_etcd)`.
-        context: See `help(dcos_etcd)`.
-        image: See `help(dcos_etcd)`.
-        client_tls: See `help(dcos_etcd)`.
-        user: See `help(dcos_etcd)`.
         timeout: See `help(dcos_etcd)`.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RecoveryError: A host can't be reached or is not ready, or a member of the old cluster is on none of the hosts.
@@ -245,37 +225,31 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         survivor=from_member,
         hosts=check_hosts(hosts),
         without=to_list(without),
-        unit=unit,
+        unit=options["unit"],
         choice=choice,
-        changes=Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases),
+        changes=Rewrite.read(options),
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
         dry_run=dry_run,
     )
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
-    )
+    access = read_access(hosts, options, timeout)
     return Job(partial(_plan_new, access, request), open_progress(progress))
 
 
+class _Options(Machines, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def resume_recovery(
     hosts: str | Iterable[str] | None = None,
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
     accept: str | Iterable[str] = (),
-    unit: str | None = None,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[RecoveryReport]:
     """Finish an interrupted recovery, or an interrupted undo, from any machine. The backup is not needed.
 
@@ -290,32 +264,23 @@ def resume_recovery(
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
             data had not reached all members.
     """
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
-    )
-    plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
+    access = read_access(hosts, options, timeout)
+    plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=options["unit"])
     accepted = read_accepted(accept)
     return Job(lambda caller: plan(caller)._carry_out(accepted, caller), open_progress(progress))
 
 
 @make_blocking
+@takes(_Options)
 def undo_recovery(
     hosts: str | Iterable[str] | None = None,
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
     accept: str | Iterable[str] = (),
-    unit: str | None = None,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[RecoveryReport]:
     """Bring back the data that the members had before the last recovery, finished or not. The recovered data is kept.
 
@@ -331,31 +296,22 @@ def undo_recovery(
     Raises:
         RecoveryError: A step has failed, or the old data was deleted.
     """
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
-    )
-    plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
+    access = read_access(hosts, options, timeout)
+    plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=options["unit"])
     accepted = read_accepted(accept)
     return Job(lambda caller: plan(caller)._carry_out(accepted, caller), open_progress(progress))
 
 
 @make_blocking
+@takes(_Options)
 def plan_undo(
     hosts: str | Iterable[str] | None = None,
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
-    unit: str | None = None,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[RecoveryPlan]:
     """Return the plan that `undo_recovery` would carry out with these arguments. Nothing is changed.
 
@@ -366,29 +322,22 @@ def plan_undo(
     Raises:
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
+    access = read_access(hosts, options, timeout)
+    return Job(
+        _prepare(hosts, without, recovery_id, access, is_undo=True, unit=options["unit"]), open_progress(progress)
     )
-    return Job(_prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit), open_progress(progress))
 
 
 @make_blocking
+@takes(_Options)
 def plan_resume(
     hosts: str | Iterable[str] | None = None,
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
-    unit: str | None = None,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[RecoveryPlan]:
     """Return the plan that `resume_recovery` would carry out with these arguments. Nothing is changed.
 
@@ -399,10 +348,10 @@ def plan_resume(
     Raises:
         RecoveryError: A host can't be reached, or the recovery can only end with the old data.
     """
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
+    access = read_access(hosts, options, timeout)
+    return Job(
+        _prepare(hosts, without, recovery_id, access, is_undo=False, unit=options["unit"]), open_progress(progress)
     )
-    return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
 
 def _write_steps(request: Request, wording: Wording, controls: Controls) -> Advice:

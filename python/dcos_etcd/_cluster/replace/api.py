@@ -1,19 +1,22 @@
 """`plan_replacement` and `replace_member`. `help(dcos_etcd)` describes their shared arguments."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Unpack
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.arguments import Duration
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.keywords import takes
+from dcos_etcd._calls.options import Machines
 from dcos_etcd._calls.plans import AppliedTask
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 from dcos_etcd._calls.waiting import Caller
-from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, check_hosts, planning, read_access
 from dcos_etcd._cluster.fleet.hosts import Access
 from dcos_etcd._cluster.fleet.membership import find_own_member, host_of
 from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
@@ -23,7 +26,7 @@ from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
 from dcos_etcd._cluster.replace.run import carry_out
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Member, Tls
+from dcos_etcd.models import Member
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.recovery import RecoveryMember, ReplacementReport, WithRisks, recovery_table
 
@@ -92,25 +95,21 @@ class ReplacementPlan(WithRisks, TabularReport):
         return PrintableReport("Replacement plan", (FieldList(pairs), recovery_table(self.members)), self.warnings)
 
 
+class _Options(Machines, closed=True): ...
+
+
 @make_blocking
+@takes(_Options)
 def plan_replacement(
     name: str,
     *,
     host: str | None = None,
     hosts: str | Iterable[str] | None = None,
     drop_writes: bool = False,
-    unit: str | None = None,
     skip_peer_check: bool = False,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Job[ReplacementPlan]:
     """Plan to replace one member while the others serve. Nothing is changed before `ReplacementPlan.apply`.
 
@@ -127,18 +126,10 @@ def plan_replacement(
             of this machine lists.
         drop_writes: Give up the writes that the member has now, and that the others lack. The plan names them. If
             the member still takes writes, those until its stop are given up too.
-        unit: As in `plan_recovery`.
         skip_peer_check: As in `plan_recovery`.
-        ssh: See `help(dcos_etcd)`.
-        remote_command: See `help(dcos_etcd)`.
-        containers: See `help(dcos_etcd)`.
-        statefulset: See `help(dcos_etcd)`.
-        context: See `help(dcos_etcd)`.
-        image: See `help(dcos_etcd)`.
-        client_tls: See `help(dcos_etcd)`.
-        user: See `help(dcos_etcd)`.
         timeout: The timeout for each step.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         RecoveryError: The others have no quorum or differ, the new member could not join, or the old one is
@@ -151,36 +142,27 @@ def plan_replacement(
         name=name,
         host=None if host is None else check_host(host, option("host")),
         hosts=check_hosts(hosts),
-        unit=unit,
+        unit=options["unit"],
         drop_writes=drop_writes,
         skip_peer_check=skip_peer_check,
     )
-    access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
-    )
+    access = read_access(hosts, options, timeout)
     return Job(partial(_plan, access, request), open_progress(progress))
 
 
 @make_blocking
+@takes(_Options)
 def replace_member(
     name: str,
     *,
     host: str | None = None,
     hosts: str | Iterable[str] | None = None,
     drop_writes: bool = False,
-    unit: str | None = None,
     skip_peer_check: bool = False,
-    ssh: str | Sequence[str] | None = None,
-    remote_command: str | Sequence[str] | None = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    context: str | None = None,
-    image: str | None = None,
-    client_tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     accept: str | Iterable[str] = (),
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[ReplacementReport]:
     """Replace one member. This does the same as `plan_replacement` and then `apply`, and takes the arguments of both.
 
@@ -195,16 +177,8 @@ def replace_member(
         host=host,
         hosts=hosts,
         drop_writes=drop_writes,
-        unit=unit,
         skip_peer_check=skip_peer_check,
-        ssh=ssh,
-        remote_command=remote_command,
-        containers=containers,
-        statefulset=statefulset,
-        context=context,
-        image=image,
-        client_tls=client_tls,
-        user=user,
+        **options,
         timeout=timeout,
         progress=progress,
     )

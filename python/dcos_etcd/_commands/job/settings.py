@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import PING_SCHEMES, to_seconds
+from dcos_etcd._calls.keywords import select
+from dcos_etcd._calls.options import JobOptions, Keep
+from dcos_etcd._commands.retention import to_rules
 from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._commands.retention import Retention
     from dcos_etcd.models import JobReport
 
 
 class JobSettings(NamedTuple):
     """What happens after each backup. See `dcos_etcd.backup`."""
 
-    retention: Retention
+    retention: Keep
     max_age: Duration | None = None
     max_drill_age: Duration | None = None
     textfile: StrPath | None = None
@@ -37,9 +39,15 @@ class JobSettings(NamedTuple):
     is_plain: bool = False
     """True if the command has no job flags, and has only added its way to report."""
 
+    @classmethod
+    def read(cls, options: JobOptions) -> JobSettings:
+        """Take the options of a function or a command."""
+        steps: dict[str, Any] = {name: value for name, value in options.items() if name in cls._fields}
+        return cls(select(Keep, options), **steps)._replace(strict=bool(options["strict"]))
+
     @property
     def prunes(self) -> bool:
-        return any(self.retention.to_rules().values())
+        return any(to_rules(self.retention).values())
 
     @property
     def is_set(self) -> bool:
@@ -58,7 +66,7 @@ class JobSettings(NamedTuple):
 
     def check(self) -> None:
         """Raise `InvalidArgumentError` now, and not after the first backup."""
-        self.retention.to_rules()
+        to_rules(self.retention)
         for name, age in (("max_age", self.max_age), ("max_drill_age", self.max_drill_age)):
             if age is not None:
                 to_seconds(name, age)

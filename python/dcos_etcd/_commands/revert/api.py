@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from contextvars import copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
@@ -16,9 +16,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import (
-    COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
     ClusterAccess,
     Duration,
     IdentityFiles,
@@ -35,7 +33,9 @@ from dcos_etcd._calls.arguments import (
     to_seconds,
 )
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.keywords import select, takes
 from dcos_etcd._calls.moments import Moment, Revisions, Time, choose_moment, choose_window
+from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.risks import check_risks, find_risks, read_accepted
@@ -52,7 +52,7 @@ from dcos_etcd._commands.revert.request import ETCD_FINDER, Request, run_core
 from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep, Tls
+from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep
 from dcos_etcd.models._problems import WithProblems, read_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_table
@@ -134,8 +134,12 @@ class RevertPlan(WithProblems, ReportDisplay):
         return PrintableReport("Revert plan", blocks, self.warnings)
 
 
+class _Options(Connection, Containers, closed=True): ...
+
+
 @make_blocking
-def plan_revert(  # noqa: PLR0913 - one for each flag
+@takes(_Options)
+def plan_revert(
     path: StrPath | Mistake,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
@@ -156,20 +160,13 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     values: bool = False,
     new_addresses: bool = False,
     kubeconfig: StrPath | None = None,
-    context: str | None = None,
     allow_other_cluster: bool = False,
     encryption_config: StrPath | None = None,
     etcd_prefix: Key | None = None,
     timeout: Duration = TIMEOUT,
     identity: IdentityFiles = None,
-    containers: str | Iterable[str] | None = None,
-    statefulset: str | None = None,
-    image: str | None = None,
-    tls: Tls | None = None,
-    user: tuple[str, str] | None = None,
-    dial_timeout: Duration = DIAL_TIMEOUT,
-    command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
+    **options: Unpack[_Options],
 ) -> Task[RevertPlan]:
     """Plan to undo the changes in a range of revisions or times, called the span. Nothing is written yet.
 
@@ -216,14 +213,8 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         etcd_prefix: The API server's `--etcd-prefix`. It is needed only if etcd has several clusters.
         timeout: How long `apply` waits for deletions to end and for new kinds, and then for volumes and pods.
         identity: The file with the private key, if the files are encrypted.
-        containers: The Docker containers of the members, instead of `endpoints`.
-        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
-        image: The image of dcos-etcd that runs next to these members.
-        tls: The certificates for etcd.
-        user: Name and password for etcd.
-        dial_timeout: The timeout for a connection to etcd.
-        command_timeout: The timeout for a request to etcd.
         progress: See `help(dcos_etcd)`.
+        **options: The shared options.
 
     Raises:
         InvalidArgumentError: Changes of the span were not recorded, or the cluster is another one.
@@ -232,9 +223,10 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         RiskError: One of several prefixes matches no key.
         KubectlError: kubectl is missing, or can't reach the API server.
     """
-    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess.read(endpoints, options)
     config = None if kubeconfig is None else expand_path(kubeconfig)
-    route = Route(access, containers, statefulset, statefulset and context, image, kubeconfig=config)
+    context, containers = options["context"], select(Containers, options)
+    route = Route(access, containers | {"context": options["statefulset"] and context}, config)
     if isinstance(path, Mistake):
         if any((revisions, since, until, to, prefix, exact_key, deleted, namespace, kind, name, object)):
             raise InvalidArgumentError(

@@ -17,13 +17,12 @@ from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
-    STALL_TIMEOUT,
     ClusterAccess,
     as_local_path,
     core_path,
     is_repository,
-    list_includes,
 )
+from dcos_etcd._calls.options import Saving
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.urls import is_bare_url, locate_url
@@ -47,6 +46,7 @@ from dcos_etcd.cli._output import (
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
+from dcos_etcd.cli._parsing.options import add_container_flags, add_options, read_options
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import reload_settings
@@ -81,56 +81,15 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "like that of etcdctl, any other name for a tar.gz; or a directory or URL that ends with /, where a name is "
         "chosen; or - for a tar.gz on standard output",
     )
-    add_backup_flags(parser)
+    add_options(parser, Saving)
     parser.add_argument("--pin", metavar="REASON", help="keep this backup from 'prune' until you 'unpin' it")
     add_accept_flag(parser)
     job_flags = _job.add_job_flags(parser)
     shared.add_duration_flag(job_flags, "--every", "run as a service, with this time between two backups, such as 1h")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
-    shared.add_container_flags(parser)
+    add_container_flags(parser)
     add_master_flags(parser, "cluster flags", with_masters_flag=False)
-
-
-def add_backup_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags for the download, the encryption and the repository of a backup."""
-    shared.add_duration_flag(
-        parser, "--stall-timeout", "fail if the server sends no data for this long (default 30s)", default=STALL_TIMEOUT
-    )
-    parser.add_argument(
-        "--max-rate",
-        metavar="RATE",
-        type=shared.parse_rate,
-        help="read at most RATE bytes per second from the server, such as 20MiB or 500k",
-    )
-    shared.add_recipient_flags(parser)
-    parser.add_argument(
-        "--include",
-        metavar="PATH",
-        action="append",
-        help="also save this file or folder of this machine, such as /etc/kubernetes/pki; needs --recipient; can be "
-        "repeated, up to 32 MiB and 10,000 files",
-    )
-    parser.add_argument(
-        "--allow-other-cluster",
-        action="store_true",
-        help="take over a repository whose backups are of a cluster with other members; pass it once after a rebuild",
-    )
-
-
-def read_backup_flags(flags: argparse.Namespace, *, kind: str | None = None, pin: str | None = None) -> SaveOptions:
-    """Check the flags of `add_backup_flags`, and read the public keys."""
-    return SaveOptions.read(
-        stall_timeout=flags.stall_timeout,
-        max_rate=flags.max_rate,
-        recipients=tuple(flags.recipients),
-        recipients_file=flags.recipients_file or None,
-        no_encryption=flags.no_encryption,
-        include=list_includes(flags.include),
-        allow_other_cluster=flags.allow_other_cluster,
-        kind=kind,
-        pin=pin,
-    )
 
 
 def to_access(connection: dict[str, Any]) -> ClusterAccess:
@@ -158,7 +117,9 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 def _create_task(flags: argparse.Namespace) -> BackupTask:
-    options = read_backup_flags(flags, kind="db" if flags.is_etcdctl_command else None, pin=flags.pin)
+    options = SaveOptions.read(
+        read_options(flags, Saving), kind="db" if flags.is_etcdctl_command else None, pin=flags.pin
+    )
     find_route = _choose_route(flags, read_connection(flags, os.environ))
     job, accepted = _job.read_job_flags(flags), read_accepted(flags.accept)
     return BackupTask(flags.path, find_route, lambda: options, job, flags.every, flags.progress, accepted)
@@ -182,7 +143,7 @@ def _choose_route(flags: argparse.Namespace, connection: dict[str, Any]) -> Call
         if master is None:
             warn_about_retired_unit(routed or connection)
             access = to_access(routed or complete_connection(connection))
-            return Route(access, *map(containers.get, ("containers", "statefulset", "context", "image")))
+            return Route(access, containers)
         if flags.path != "-" and (local_path := as_local_path(flags.path)) and not is_repository(flags.path):
             _check_path(local_path)
         return MasterRoute(connection["dial_timeout"], connection["command_timeout"], **master)

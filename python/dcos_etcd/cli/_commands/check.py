@@ -3,12 +3,13 @@
 import argparse
 
 from dcos_etcd._calls.arguments import read_identities
+from dcos_etcd._calls.options import Checks
 from dcos_etcd._commands.check import accept_task
 from dcos_etcd._commands.metrics import write_metrics
 from dcos_etcd._commands.overview import check, write_overview
-from dcos_etcd.cli._job import add_check_flags
 from dcos_etcd.cli._output import UsageError, print_quiet_failure, print_stderr, set_hint, would
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.options import add_options
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_result
@@ -20,7 +21,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "paths", metavar="REPO", nargs="+", help="repositories, or the folder or prefix that holds several"
     )
-    add_check_flags(parser)
+    add_options(parser, Checks, ["strict"])
     parser.add_argument(
         "--strict",
         action="store_true",

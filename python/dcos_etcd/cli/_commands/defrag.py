@@ -3,9 +3,12 @@
 import argparse
 import os
 from dataclasses import replace
+from typing import Any
 
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
+from dcos_etcd._calls.keywords import list_options
+from dcos_etcd._calls.options import Containers
 from dcos_etcd._cluster.defrag.api import TIMEOUT, defrag_task, describe
 from dcos_etcd._cluster.defrag.plan import Request
 from dcos_etcd._commands.route import Route
@@ -14,6 +17,7 @@ from dcos_etcd.cli._output import DONE, FAILED, print_json, print_quiet_failure,
 from dcos_etcd.cli._parsing import defaults, shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.ignored import accept_always_on
+from dcos_etcd.cli._parsing.options import add_container_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import print_report
@@ -41,7 +45,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     accept_always_on(parser, "--cluster")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
-    shared.add_container_flags(parser)
+    add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:
@@ -50,8 +54,8 @@ def _run(flags: argparse.Namespace) -> int:
     if flags.repository is None and os.environ.get(defaults.REPOSITORY, "").strip():
         flags.repository = defaults.default_repository(os.environ)
     request = Request(**{name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member")})
-    tunnel = [connection.pop(name, None) for name in ("containers", "statefulset", "context", "image")]
-    route = Route(ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}), *tunnel)
+    tunnel: Any = {name: connection.pop(name, None) for name in list_options(Containers)}
+    route = Route(ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}), tunnel)
     as_json = flags.write_out == "json"
     events: set[DefragProgress] = set()
 

@@ -9,6 +9,7 @@ import dcos_etcd
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._calls.arguments import to_list
+from dcos_etcd._calls.options import Hosts
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd.cli._local_member import complete_connection, find_examined, is_chosen
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_quiet_failure, print_stderr
@@ -16,6 +17,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
+from dcos_etcd.cli._parsing.options import add_container_flags, add_options
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_report, write_html
 from dcos_etcd.cli._risks import add_accept_flag
@@ -48,12 +50,13 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     add_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
-    add = parser.add_argument_group("flags for all members").add_argument
+    group = parser.add_argument_group("flags for all members")
+    add = group.add_argument
     add("--all-members", action="store_true", help="examine every member over SSH, and print the next step")
     shared.add_hosts_flag(add)
     add("--without", action="append", default=[], metavar="NAME,...", help="members that are gone for good")
-    shared.add_transport_flags(add)
-    shared.add_container_flags(parser)
+    add_options(group, Hosts)
+    add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:

@@ -15,6 +15,7 @@ from dcos_etcd.cli._entries import write_lines
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.options import add_container_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._report import hide_warnings, print_report
@@ -49,7 +50,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
-    shared.add_container_flags(parser)
+    add_container_flags(parser)
 
 
 def _connection(flags: argparse.Namespace) -> dict[str, Any]:

@@ -4,8 +4,10 @@ import argparse
 from contextlib import nullcontext
 
 import dcos_etcd
+from dcos_etcd._calls.options import Encryption
 from dcos_etcd.cli._output import DONE, UsageError, failure_note
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.options import add_options, read_options
 from dcos_etcd.cli._parsing.rewrite import DATA_FLAGS, PREFIX_FLAGS, add_data_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
@@ -21,7 +23,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "*.tar.gz or *.tar for an archive, any other name for a plain snapshot with its SHA-256",
     )
     add_data_flags(parser)
-    shared.add_recipient_flags(parser)
+    add_options(parser, Encryption)
     shared.add_output_flags(parser, "table", "json")
 
 
@@ -31,7 +33,7 @@ def _run(flags: argparse.Namespace) -> int:
     identity = resolve_prefixes(flags, *PREFIX_FLAGS)
     names = (*DATA_FLAGS, "no_encryption", "progress")
     data = {name: getattr(flags, name) for name in names}
-    data.update(recipients=tuple(flags.recipients), recipients_file=flags.recipients_file or None)
+    data.update(read_options(flags, Encryption))
     report = dcos_etcd.export(flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **data)
     with nullcontext() if flags.dry_run else failure_note(f"the file {report.path} is complete"):
         print_result(report, flags.write_out)

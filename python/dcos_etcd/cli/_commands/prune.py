@@ -3,11 +3,11 @@
 import argparse
 from functools import partial
 
+from dcos_etcd._calls.options import Keep
 from dcos_etcd._commands.prune import prune_task
-from dcos_etcd._commands.retention import Retention
-from dcos_etcd.cli._job import add_keep_flags, read_keep_flags
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.options import add_options, read_options
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import print_result
@@ -16,7 +16,7 @@ from dcos_etcd.cli._repository import open_repository
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_repository(parser)
-    add_keep_flags(parser)
+    add_options(parser, Keep)
     parser.add_argument(
         "--accept",
         metavar="CODE",
@@ -29,7 +29,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    path, retention = open_repository(flags.path).path, Retention(*read_keep_flags(flags).values())
+    path, retention = open_repository(flags.path).path, read_options(flags, Keep)
     prune, shown = partial(prune_task, path, retention, identity=flags.identity, accept=flags.accept), None
     if not flags.yes:
         plan = prune(dry_run=True).run()

@@ -19,6 +19,7 @@ from dcos_etcd.cli._output import (
 )
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.options import add_container_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._question import confirm
@@ -61,7 +62,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
-    shared.add_container_flags(parser)
+    add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:

@@ -11,21 +11,22 @@ from dcos_etcd._base.output.commands import (
     path_word,
 )
 from dcos_etcd._calls import log
+from dcos_etcd._calls.options import Saving
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import is_after_completion
-from dcos_etcd._commands.backup import BackupTask
+from dcos_etcd._commands.backup import BackupTask, SaveOptions
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.record import CHANGES_SAVED_NOTE, record_task
-from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
 from dcos_etcd.cli import _job
-from dcos_etcd.cli._commands.backup import add_backup_flags, read_backup_flags, review_plan, to_access
+from dcos_etcd.cli._commands.backup import review_plan, to_access
 from dcos_etcd.cli._destination import warn_about_folder
 from dcos_etcd.cli._local_member import complete_connection, warn_about_retired_unit
 from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE, UsageError, print_problems
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.options import add_options, read_options
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors
 from dcos_etcd.cli._repository import open_repository
@@ -44,7 +45,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         default=6 * 3600.0,
         aliases=("--every",),
     )
-    add_backup_flags(parser)
+    add_options(parser, Saving)
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only warnings and errors"
     )
@@ -69,11 +70,11 @@ def _record(flags: argparse.Namespace) -> int:
     warn_about_retired_unit(connection)
     access = to_access(complete_connection(connection))
     job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url)
-    path, options = open_repository(flags.path).path, read_backup_flags(flags)
+    path, options = open_repository(flags.path).path, SaveOptions.read(read_options(flags, Saving))
     if flags.dry_run:
         print_problems(options.warnings)
-        route = Route(access, None, None, None, None)
-        backup = BackupTask(path, lambda: route, lambda: options, JobSettings(Retention()), None, None)
+        route = Route(access)
+        backup = BackupTask(path, lambda: route, lambda: options, JobSettings({}), None, None)
         plan = review_plan(Steps(backup.plan).run())
         if job.is_set:
             _job.plan_job(flags.path, job)

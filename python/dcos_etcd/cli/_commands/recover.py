@@ -4,12 +4,14 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
+from dcos_etcd._calls.options import Changes
 from dcos_etcd._cluster.fleet.access import keep_connections
 from dcos_etcd._cluster.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
 from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
 from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
-from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
+from dcos_etcd.cli._parsing.options import add_options
+from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._question import confirm, print_plan_warnings
@@ -39,7 +41,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add("--id", metavar="ID", help="id of the recovery; --resume and --undo need it after a day")
     shared.add_at_flag(parser, "restore the data of a repository as it was")
     add("--revision", metavar="R", type=shared.parse_revision, help="restore the keys as they were at revision R")
-    add_change_flags(parser)
+    add_options(parser, Changes)
     shared.add_hash_flag(parser)
     shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)

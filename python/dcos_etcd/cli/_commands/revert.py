@@ -14,6 +14,7 @@ from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_messages, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.options import add_container_flags
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import confirm
@@ -71,7 +72,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
-    shared.add_container_flags(parser, has_context=True)
+    add_container_flags(parser, has_context=True)
 
 
 def _run(flags: argparse.Namespace) -> int:

@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls import moments, quantities, times
+from dcos_etcd._calls.arguments import PING_SCHEMES
 from dcos_etcd.cli._output import UsageError, print_warning
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -63,6 +64,13 @@ def parse_uint(text: str) -> int:
     if not 0 <= number < 1 << 64:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number between 0 and 2^64 - 1")
     return number
+
+
+def parse_ping_url(url: str) -> str:
+    # The URL is a secret, so no message contains it.
+    if not url.startswith(PING_SCHEMES):
+        raise argparse.ArgumentTypeError("the URL must begin with https:// or http://")
+    return url
 
 
 def parse_revision(text: str) -> int | Literal["latest"]:
@@ -295,29 +303,6 @@ def add_identity_flag(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_recipient_flags(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--recipient",
-        dest="recipients",
-        metavar="KEY",
-        action="append",
-        default=[],
-        help="encrypt the backup for this public key of age (age1...) or SSH; can be repeated",
-    )
-    parser.add_argument(
-        "--recipients-file",
-        metavar="FILE",
-        action="append",
-        default=[],
-        help="encrypt the backup for the public keys in FILE; can be repeated",
-    )
-    parser.add_argument(
-        "--no-encryption",
-        action="store_true",
-        help="store plaintext on purpose, even if the repository is encrypted or a variable has a public key",
-    )
-
-
 def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required: bool = False) -> None:
     """Add `--prefix`. Its value is a list of the original bytes of the arguments, or `None`."""
     parser.add_argument(
@@ -374,27 +359,7 @@ def add_hosts_flag(add: Callable[..., object]) -> None:
     )
 
 
-def add_transport_flags(add: Callable[..., object]) -> None:
-    add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
-    add(
-        "--remote-command",
-        metavar="COMMAND",
-        help="command that runs dcos-etcdctl as root on each host (default: sudo -n dcos-etcdctl)",
-    )
-    add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
-
-
-def add_container_flags(parser: argparse.ArgumentParser, *, has_context: bool = False) -> None:
-    """With `has_context`, the command has added `--context` itself, with another `dest`."""
-    add = parser.add_argument_group("flags for containers").add_argument
-    add("--containers", action="append", metavar="NAME,...", help="Docker containers of the members")
-    add("--statefulset", metavar="NAMESPACE/NAME", help="StatefulSet of the members, which kubectl reaches")
-    if not has_context:
-        add("--context", metavar="NAME", help="context of kubectl for --statefulset (default: its current one)")
-    add("--image", metavar="IMAGE", help="image of dcos-etcd to run next to each member (default: $DCOS_ETCD_IMAGE)")
-
-
-def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
+def read_container_flags(flags: argparse.Namespace) -> Any:  # noqa: ANN401 - some of `Containers`
     """Return the arguments for the flags of `add_container_flags` that are given."""
     containers = ",".join(flags.containers) if flags.containers else None
     values = {
@@ -422,4 +387,4 @@ def route_connection(flags: argparse.Namespace, connection: dict[str, Any]) -> d
     if hasattr(flags, "endpoints"):
         raise UsageError(f"--endpoints cannot be used with --{next(iter(chosen))}")
     kept = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
-    return kept | chosen | {"tls": read_client_files(flags)}
+    return {**kept, **chosen, "tls": read_client_files(flags)}
