@@ -37,7 +37,7 @@ def test_each_repository_has_a_named_row(folder):
     done = call_main("check", folder)
 
     assert (done.returncode, done.stderr) == (0, "")
-    assert re.search(r"(?m)^prod +healthy +\S+Z +.* 3 hours ago, in 1.5 s +[\d.]+ k?B +yes$", done.stdout)
+    assert re.search(r"(?m)^prod +healthy +\S+Z +.*Z, in 1.5 s +[\d.]+ k?B +yes$", done.stdout)
     assert re.search(r"(?m)^stage +healthy +\S+Z +.* - +[\d.]+ k?B +no$", done.stdout)
 
 
@@ -129,6 +129,35 @@ def test_a_backup_into_the_folder_hides_no_repository(folder, etcd_state):
 
     assert f"{folder}/prod/" in done.stderr
     assert read_verdicts(folder) == {"clusters": True, "clusters/prod": True, "clusters/stage": False}
+
+
+def test_an_empty_place_beside_repositories_keeps_its_row(folder, etcd_state):
+    (folder / "never").mkdir()
+    call_main("backup", f"{folder}/", "--endpoints", etcd_state.endpoints[0], "--dial-timeout=30s")
+
+    assert read_verdicts(folder)["clusters/never"] is False
+
+
+def test_nested_folders_have_a_row_for_each_repository_and_no_other(folder, tmp_path, etcd_state):
+    with dcos_etcd.Repository(folder / "stage").record_in_background(**etcd_state.access):
+        etcd_state.put("/recorded", "value")
+    shutil.copytree(folder, tmp_path / "all/etcd")
+    shutil.copytree(folder / "stage", tmp_path / "all/off/dev")
+    (tmp_path / "all/off/never").mkdir()
+
+    assert read_verdicts(tmp_path / "all") == {
+        "etcd/prod": True,
+        "etcd/stage": True,
+        "off/dev": True,
+        "off/never": False,
+    }
+    assert not re.search("/snapshots|/changes", call_main("list", tmp_path / "all").stderr)
+
+
+def test_a_path_that_cannot_be_read_gets_an_alarm_but_no_time(tmp_path):
+    call_main("check", tmp_path / "missing", "--textfile", tmp_path / "etcd.prom")
+
+    assert re.findall(r"_(alarms|check_timestamp_seconds)\{", (tmp_path / "etcd.prom").read_text()) == ["alarms"]
 
 
 def test_the_options_count_for_each_repository(folder):

@@ -37,7 +37,7 @@ class Reading(NamedTuple):
     path: str
     role: str | None
     report: JobReport
-    checked_at: float
+    checked_at: float | None
     restorable_until: datetime | None
     changes_saved_until: datetime | None
 
@@ -65,6 +65,9 @@ def write_metrics(
     If the file can't be written after such an error, the reason is returned, so that it does not hide the first error.
     """
     reading = Reading.of_outcome(repository_path, outcome, "copy" if step == "copy" else None, step)
+    if step == "check" and isinstance(outcome, Exception):
+        # The path can be a folder, which no later check reports. Its time would raise an alert for a month.
+        reading = reading._replace(checked_at=None)
     try:
         write_textfile(textfile, format_metrics([reading]))
     except OSError as error:
@@ -94,7 +97,7 @@ def format_metrics(readings: Iterable[Reading]) -> str:
 
 
 def _list_values(reading: Reading) -> Iterator[tuple[str, float | datetime | None]]:
-    yield "check_timestamp_seconds", int(reading.checked_at)
+    yield "check_timestamp_seconds", None if reading.checked_at is None else int(reading.checked_at)
     yield "alarms", len(reading.report._errors())
     yield "restorable_until_timestamp_seconds", reading.restorable_until
     yield "changes_saved_until_timestamp_seconds", reading.changes_saved_until

@@ -17,11 +17,13 @@ _DRILL_OFFSET = -0.32
 def plot_overview(overview: Overview, ax: Axes | None) -> Axes:
     rows = overview.repositories
     axes = charts.ensure_axes(ax, 2 * len(rows) + 2, "overview.plot()")
+    axes.use_sticky_edges = False  # or the oldest backup would lie on the frame
     numbered = list(enumerate(rows))
     ranges = [(position, one) for position, row in numbered for one in row.restorable]
     gaps = [(position, one) for position, row in numbered for one in row.gaps]
     _draw_bars(axes, ranges, "every second", charts.LIVE_COLOR)
-    _draw_bars(axes, gaps, "gap", charts.HISTORY_COLOR)
+    _draw_bars(axes, [gap for gap in gaps if gap[1].reason != "received-late"], "gap", charts.HISTORY_COLOR)
+    _draw_bars(axes, [gap for gap in gaps if gap[1].reason == "received-late"], "by revision only", charts.FREE_COLOR)
     backups = [(position, time) for position, row in numbered for time in row._backup_times]
     _draw_marks(axes, backups, "backup", marker="|", markersize=13, color=charts.MARK_COLOR)
     drills = [(position + _DRILL_OFFSET, drill) for position, row in numbered for drill in row._drills]
@@ -35,7 +37,6 @@ def plot_overview(overview: Overview, ax: Axes | None) -> Axes:
         if not row.ok:
             label.set_color(charts.BAD_COLOR)
     axes.set_ylim(len(rows) - 0.5, -0.6)
-    axes.use_sticky_edges = False
     charts.show_times(axes)
     axes.set_title("Restorable times (UTC)")
     charts.add_legend(axes, columns=3)

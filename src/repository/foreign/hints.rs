@@ -11,6 +11,7 @@ use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::option::SKIP_HASH_CHECK;
 use crate::repository::catalog::parse_file_name;
+use crate::repository::changes::CHANGES_DIR;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
 use crate::snapshot::file::{data_dirs_in, is_v2_backup, member_dir};
 use crate::storage::{Dir, ListedFile, Location, Tree};
@@ -141,8 +142,13 @@ fn find_repository<'a>(root: &Location, file: &'a ListedFile) -> Option<&'a str>
 /// and is returned as it is.
 fn repository_of(path: &str) -> Option<&str> {
     let (dir, file) = split(path);
-    if is_manifest(file) {
-        return Some(split(dir)).filter(|(_, last)| *last == SNAPSHOT_DIR).map(|(repository, _)| repository);
+    let (parent, last) = split(dir);
+    if last == SNAPSHOT_DIR && parse_file_name(file).is_some() {
+        return Some(parent);
+    }
+    // Below a folder named `etcd`, a change file would look like the backup of an unknown tool.
+    if is_manifest(file) || last == CHANGES_DIR {
+        return None;
     }
     if path.ends_with(DATABASE) {
         return Some(path);
