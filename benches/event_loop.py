@@ -50,7 +50,7 @@ def ignore_progress(_: Progress) -> None:
     """Ignore a progress report. The benchmark includes the time that the event loop needs for the call itself."""
 
 
-def list_coroutines(directory: Path, database_path: Path, access: dict[str, Any]) -> dict[str, MeasuredCoroutine]:
+def list_coroutines(directory: Path, database_path: Path, access: Access) -> dict[str, MeasuredCoroutine]:
     """Return the coroutines to measure by name. The backups are first, because the others read their archives."""
     archives = {f".{kind}": directory / f"made.{kind}" for kind in ("tar.gz", "tar.zst")}
     files = {**archives, ".db": database_path}

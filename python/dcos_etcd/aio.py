@@ -29,9 +29,10 @@ from functools import wraps
 from typing import Any, Final, Protocol, cast, overload
 
 import dcos_etcd
-from dcos_etcd._base.notes import drop_frames
+from dcos_etcd._base.errors import present
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import wrap_callbacks
+from dcos_etcd._calls.defaults import applying_settings
 from dcos_etcd._calls.results import log_warnings
 from dcos_etcd._calls.signatures import blame_argument
 from dcos_etcd._calls.tasks import task_factory
@@ -96,9 +97,10 @@ def _make_async[**P, R](blocking_function: Callable[P, R]) -> Callable[P, Corout
                 "dcos_etcd"
             ) from None
         try:
-            result = await wrap_callbacks(create_task, loop)(*args, **kwargs).run_async()
+            with applying_settings(create_task, args, kwargs, is_inner=False) as completed:
+                result = await wrap_callbacks(create_task, loop)(*args, **completed).run_async()
         except (EtcdError, OSError) as error:
-            drop_frames(error)
+            present(error)
             raise  # this adds no frame, and a notebook would show the last one
         except (TypeError, AttributeError) as error:
             blame_argument(error, create_task, args, kwargs)

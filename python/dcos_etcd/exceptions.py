@@ -42,7 +42,8 @@ Every exception is an `EtcdError` and also a subclass of a matching built-in exc
     └── DcosError                       (RuntimeError)
 
 Other errors of the file system are raised as plain `OSError`, with `errno`, `strerror` and `filename`: for example
-`FileNotFoundError` for a missing archive, or `PermissionError`.
+`FileNotFoundError` for a missing archive, or `PermissionError`. They have `id` and `hint` too, so
+`except (EtcdError, OSError)` catches each failure of a call.
 
 `SnapshotWarning` is a warning about a file that can be read but is not a normal snapshot.
 

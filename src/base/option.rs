@@ -151,6 +151,7 @@ options! {
     PREFIX = "--prefix", "prefix";
     READ_ALL = "--read-all", "read_all=True";
     INCLUDE = "--include", "include";
+    ENV_FILE = "--env-file", "env_file";
     EXTRACT = "--extract", "extract";
     RECIPIENT = "--recipient", "recipients";
     RECIPIENTS_FILE = "--recipients-file", "recipients_file";

@@ -21,6 +21,9 @@ const PARALLEL_CHECKS: usize = 32;
 /// The time that one of several repositories may take by default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(2);
 
+/// The levels below a folder in which an empty directory beside a repository is found.
+const MAX_NESTING: usize = 2;
+
 /// Options of [`check_all`].
 #[derive(Debug, Clone, Default)]
 pub struct OverviewOptions {
@@ -54,19 +57,24 @@ enum Reason {
     EntryOf(PathBuf),
 }
 
-/// Checks the repositories at `paths` and in them. `now` is a Unix time in seconds.
+/// Checks the repositories at `paths` and in them. `parse` connects a path to its store. `now` is a Unix time in seconds.
 ///
 /// A path without any repository is checked as one, so it has an alert and is never left out.
-pub fn check_all(paths: &[PathBuf], options: &OverviewOptions, now: u64) -> Result<Overview> {
+pub fn check_all(
+    paths: &[PathBuf],
+    parse: impl Fn(&Path) -> Result<Location> + Clone + Send + Sync + 'static,
+    options: &OverviewOptions,
+    now: u64,
+) -> Result<Overview> {
     let default = (!options.list.read_all).then_some(DEFAULT_TIMEOUT);
     let limit = |count: usize| options.timeout.or(default.filter(|_| count > 1));
     let (mut overview, mut due, mut reasons) = (Overview::default(), Vec::new(), BTreeMap::new());
-    let listed = run_apart(paths, PARALLEL_CHECKS, limit(paths.len()), |path| list_root(&path))?;
+    let listed = run_apart(paths, PARALLEL_CHECKS, limit(paths.len()), move |path| list_root(&parse(&path)?))?;
     let mut roots = paths.to_vec();
     for (path, root) in paths.iter().zip(listed) {
         match root.unwrap_or_else(|| Err(timed_out(path, limit(paths.len())))) {
             Ok((location, folder)) => {
-                due.extend(find_entries(&location, folder, &mut overview.skipped)?);
+                due.extend(find_entries(&location, folder, MAX_NESTING, &mut overview.skipped)?);
                 roots.push(location.to_path());
             }
             Err(error) => drop(overview.checks.insert(path.clone(), Err(error))),
@@ -118,8 +126,8 @@ impl Overview {
 }
 
 /// Returns no folder if this user may not list it, or it is missing. The check then names the cause, or needs no listing.
-fn list_root(path: &Path) -> Result<(Location, Option<Folder>)> {
-    let location = Location::parse(path)?.join("");
+fn list_root(root: &Location) -> Result<(Location, Option<Folder>)> {
+    let location = root.join("");
     match Folder::list(&location) {
         Err(error) if is_refusal(&error) => Ok((location, None)),
         folder => Ok((location, Some(folder?))),
@@ -130,6 +138,7 @@ fn list_root(path: &Path) -> Result<(Location, Option<Folder>)> {
 fn find_entries(
     root: &Location,
     folder: Option<Folder>,
+    nesting: usize,
     skipped: &mut Vec<PathBuf>,
 ) -> Result<Vec<(Location, Reason)>> {
     /// An entry that does not answer in this time is checked like a repository, which then shows the cause.
@@ -140,12 +149,23 @@ fn find_entries(
     let locations: Vec<_> = named.iter().map(|name| root.join(name).join("")).collect();
     let listed = run_apart(&locations, PARALLEL_CHECKS, Some(MAX_WAIT), |child| Folder::list(&child))?;
     let (mut entries, mut has_others) = (Vec::new(), kind == FolderKind::Files || !dated.is_empty());
+    let listed: Vec<_> = listed.into_iter().map(|child| child.and_then(Result::ok)).collect();
+    let has_own = listed.iter().flatten().any(|child| child.kind == FolderKind::Own);
     for (location, child) in locations.into_iter().zip(listed) {
-        match child.and_then(Result::ok).map(|child| child.kind) {
+        match child.as_ref().map(|child| child.kind) {
             Some(FolderKind::Own) => entries.push((location, Reason::Certain)),
+            // Beside a repository, it is the place of a cluster that has saved nothing.
+            Some(FolderKind::Empty) | None if has_own => entries.push((location, Reason::Certain)),
             _ if kind == FolderKind::Own => {}
             Some(FolderKind::Empty) | None => entries.push((location, Reason::EntryOf(root.to_path()))),
-            Some(FolderKind::Dirs | FolderKind::Files) => {
+            Some(found) => {
+                if found == FolderKind::Dirs && nesting > 0 {
+                    let deeper = find_entries(&location, child, nesting - 1, &mut Vec::new())?;
+                    let is_entry = |(one, reason): &(Location, Reason)| {
+                        *reason == Reason::Certain && one.to_path() != location.to_path()
+                    };
+                    entries.extend(deeper.into_iter().filter(is_entry));
+                }
                 has_others = true;
                 skipped.push(location.to_path());
             }

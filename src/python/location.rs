@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use pyo3::intern;
 use pyo3::prelude::*;
 
 use super::access::PyIdentities;
@@ -19,14 +20,54 @@ use crate::storage::cloud::{ObjectUrl, Variables};
 use crate::storage::encryption::Identities;
 use crate::storage::{Location, spelling};
 
+/// The whole environment for the client of a store.
+#[derive(Clone)]
+pub(super) struct PyVariables(Variables);
+
+impl FromPyObject<'_, '_> for PyVariables {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        Ok(Self(object.extract::<HashMap<OsString, OsString>>()?.into_iter().collect()))
+    }
+}
+
+/// Runs `work` with these variables, or else with those that count on this thread.
+pub(super) fn with_variables<T>(variables: Option<&PyVariables>, work: impl FnOnce() -> T) -> T {
+    match variables {
+        Some(own) => own.0.scope(work),
+        None => work(),
+    }
+}
+
+/// A path or URL, with the variables for its store if it comes from a `Repository` that has its own.
+#[derive(Clone)]
+pub(super) struct PyPath {
+    pub(super) path: PathBuf,
+    variables: Option<PyVariables>,
+}
+
+impl FromPyObject<'_, '_> for PyPath {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        let own = object.getattr_opt(intern!(object.py(), "_store_variables"))?;
+        Ok(Self { path: object.extract()?, variables: own.map_or(Ok(None), |own| own.extract())? })
+    }
+}
+
+impl PyPath {
+    pub(super) fn parse(&self) -> Result<Location> {
+        with_variables(self.variables.as_ref(), || Location::parse(&self.path))
+    }
+}
+
 /// The repository for one run of a job. Its tasks share a client that waits for the end of an outage, so a store that
 /// stays down holds the run only once.
 #[pyclass(name = "Store", module = "dcos_etcd._core", frozen, from_py_object)]
 #[derive(Clone)]
 pub(super) struct PyStore {
-    path: PathBuf,
-    /// The whole environment of its client. `None` means that of the process.
-    variables: Option<Variables>,
+    path: PyPath,
     location: Arc<OnceLock<Location>>,
 }
 
@@ -34,8 +75,8 @@ pub(super) struct PyStore {
 impl PyStore {
     #[new]
     #[pyo3(signature = (path, variables = None))]
-    fn new(path: PathBuf, variables: Option<HashMap<OsString, OsString>>) -> Self {
-        Self { path, variables: variables.map(Variables::from_iter), location: Arc::default() }
+    fn new(path: PyPath, variables: Option<PyVariables>) -> Self {
+        Self { path: PyPath { variables: variables.or(path.variables), path: path.path }, location: Arc::default() }
     }
 }
 
@@ -43,19 +84,18 @@ impl PyStore {
 #[derive(FromPyObject)]
 pub(super) enum PyLocation {
     Store(PyStore),
-    Path(PathBuf),
+    Path(PyPath),
 }
 
 impl PyLocation {
     fn parse(&self) -> Result<Location> {
         match self {
-            Self::Path(path) => Location::parse(path),
-            Self::Store(PyStore { path, variables, location }) => {
+            Self::Path(path) => path.parse(),
+            Self::Store(PyStore { path, location }) => {
                 if let Some(location) = location.get() {
                     return Ok(location.clone());
                 }
-                let parse = || Location::parse(path);
-                let parsed = variables.as_ref().map_or_else(parse, |own| own.scope(parse))?.outlasting_outages();
+                let parsed = path.parse()?.outlasting_outages();
                 Ok(location.get_or_init(|| parsed).clone())
             }
         }
@@ -70,18 +110,18 @@ impl PyLocation {
 #[derive(FromPyObject)]
 pub(super) enum PySource {
     /// A path or URL, which can be `REPO/NAME`.
-    Path(PathBuf),
+    Path(PyPath),
     /// A repository, the name of a backup, and the message for the case that there is no such backup.
-    Named(PathBuf, PathBuf, String),
+    Named(PyPath, PathBuf, String),
 }
 
 impl PySource {
     /// Finds the file or repository. `has_time` is true if the command chooses its data by a time.
     pub(super) fn locate(&self, has_time: bool, identities: &Identities, progress: &dyn Progress) -> Result<Location> {
         match self {
-            Self::Path(path) => resolve_name(resolve_url(Location::parse(path)?, Purpose::reading(has_time))?),
+            Self::Path(path) => resolve_name(resolve_url(path.parse()?, Purpose::reading(has_time))?),
             Self::Named(path, name, refusal) => {
-                let location = resolve_url(Location::parse(path)?, Purpose::ReadAt)?;
+                let location = resolve_url(path.parse()?, Purpose::ReadAt)?;
                 let found = match Repository::detect(&location).zip(name.to_str()) {
                     Some((repository, name)) => repository.find_named(name, identities, progress)?,
                     None => None,
@@ -96,14 +136,14 @@ impl PySource {
 #[derive(FromPyObject)]
 pub(super) enum SalvageFromPython {
     Switch(bool),
-    Backup(PathBuf),
+    Backup(PyPath),
 }
 
 impl SalvageFromPython {
     pub(super) fn into_options(self) -> Result<Option<SalvageOptions>> {
         Ok(match self {
             Self::Switch(is_on) => is_on.then(SalvageOptions::default),
-            Self::Backup(path) => Some(SalvageOptions { backup: Some(resolve_name(Location::parse(&path)?)?) }),
+            Self::Backup(path) => Some(SalvageOptions { backup: Some(resolve_name(path.parse()?)?) }),
         })
     }
 }
@@ -130,15 +170,15 @@ pub(super) fn locate_url(path: PyLocation, purpose: &str) -> Result<PyStartableT
     Ok(PyStartableTask::blocking(move |_| {
         let location = resolve_url(path.parse()?, purpose)?;
         let (PyLocation::Path(path) | PyLocation::Store(PyStore { path, .. })) = path;
-        let path = if location.as_local().is_some() { path } else { location.to_path() };
+        let path = if location.as_local().is_some() { path.path } else { location.to_path() };
         Ok((path.into_os_string(), location.warnings()))
     }))
 }
 
 /// See [`repository::is_bare_url`].
 #[pyfunction]
-pub(super) fn is_bare_url(py: Python<'_>, path: PathBuf) -> Result<bool> {
-    py.detach(|| Ok(repository::is_bare_url(&Location::parse(&path)?)))
+pub(super) fn is_bare_url(py: Python<'_>, path: PyPath) -> Result<bool> {
+    py.detach(|| Ok(repository::is_bare_url(&path.parse()?)))
 }
 
 /// Checks the path of a file that can't be in an object store. `argument` is its name in errors.
@@ -173,6 +213,6 @@ pub(super) fn is_object_url(text: PathBuf) -> Result<bool> {
 
 /// Returns whether the commands take a path or URL as a repository. It does not have to exist.
 #[pyfunction]
-pub(super) fn is_repository(py: Python<'_>, path: PathBuf) -> Result<bool> {
-    py.detach(|| Ok(Repository::detect(&Location::parse(&path)?).is_some()))
+pub(super) fn is_repository(py: Python<'_>, path: PyPath) -> Result<bool> {
+    py.detach(|| Ok(Repository::detect(&path.parse()?).is_some()))
 }

@@ -1,11 +1,13 @@
 //! The Python functions for repositories, which are directories or buckets with all backups of a cluster.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use pyo3::prelude::*;
 
 use super::access::{PyIdentities, to_duration};
-use super::location::PyLocation;
+use super::location::{PyLocation, PyPath};
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
@@ -65,7 +67,7 @@ pub(super) fn check_repository(
 #[pyfunction]
 #[pyo3(signature = (paths, *, identities, read_all, max_age, max_drill_age, timeout))]
 pub(super) fn check_repositories(
-    paths: Vec<PathBuf>,
+    paths: Vec<PyPath>,
     identities: PyIdentities,
     read_all: bool,
     max_age: Option<u64>,
@@ -77,7 +79,10 @@ pub(super) fn check_repositories(
         max_ages: MaxAges { data: max_age, drill: max_drill_age, running: 0 },
         timeout: timeout.map(|seconds| to_duration(TIMEOUT, seconds)).transpose()?,
     };
-    Ok(PyStartableTask::blocking(move |_| check_all(&paths, &options, now_seconds())))
+    let names: Vec<_> = paths.iter().map(|one| one.path.clone()).collect();
+    let paths: Arc<HashMap<_, _>> = Arc::new(names.iter().cloned().zip(paths).collect());
+    let parse = move |name: &Path| paths.get(name).map_or_else(|| Location::parse(name), PyPath::parse);
+    Ok(PyStartableTask::blocking(move |_| check_all(&names, parse, &options, now_seconds())))
 }
 
 /// Creates a task that fails if the store does not answer, or has lost the backups of which `archive` is one.

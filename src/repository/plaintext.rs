@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use super::marks::{Mark, MarkKind};
 use super::{Danger, Repository, StoredBackup};
 use crate::base::error::{Error, Result};
-use crate::base::option::{NO_ENCRYPTION, RECIPIENT};
+use crate::base::option::{ENV_FILE, INCLUDE, NO_ENCRYPTION, RECIPIENT};
 
 /// The end of the name of the acceptance that marks a backup whose plaintext is meant.
 const MEANT: &str = "no-encryption";
@@ -76,15 +76,24 @@ impl Repository {
         }
     }
 
-    /// Returns the refusal of plaintext.
+    /// Returns the refusal of plaintext. It names each flag of the job that a backup by hand needs to leave no alert.
     pub fn plaintext_error(&self) -> Error {
+        let includes = if self.includes_files() { format!(" and each {INCLUDE}") } else { String::new() };
         Error::invalid_argument(format!(
             "{} has encrypted backups, but no public key is given, so anybody who can read it would get all secrets of \
-             the cluster. Pass {}, or set DCOS_ETCD_RECIPIENTS, as the backup job does. To store plaintext on purpose, \
-             pass {NO_ENCRYPTION}",
+             the cluster. Pass {}{includes}, as the backup job does, or use the job's settings with {ENV_FILE}. To store \
+             plaintext on purpose, pass {NO_ENCRYPTION}",
             self.location,
             RECIPIENT.text("age1...")
         ))
+    }
+
+    /// Returns whether the newest encrypted backup is known to include files.
+    fn includes_files(&self) -> bool {
+        let Ok(catalog) = self.catalog() else { return false };
+        let newest = Encryption::new(&catalog.backups, &catalog.marks).backups.into_iter().rfind(|one| one.encrypted);
+        let manifest = newest.and_then(|backup| self.read_manifest(&backup.name).ok()??.ok());
+        manifest.is_some_and(|manifest| manifest.included.is_some())
     }
 
     /// Fails if a new plaintext file or repository would lie in the folder of an encrypted repository, or below it,

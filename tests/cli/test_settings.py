@@ -5,11 +5,13 @@ import re
 
 import pytest
 
+from dcos_etcd._calls.keywords import fill_defaults
+from dcos_etcd._calls.options import Encryption
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
-from support.command_line import call_main
+from support.command_line import call_main, cluster_flags
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
 from support.stores.age import KEYS
@@ -147,22 +149,88 @@ def test_bad_file_is_refused_without_its_secrets(tmp_path, content, cause):
     assert "hunter2" not in done.stderr
 
 
-@pytest.mark.parametrize(
-    ("line", "warning"),
-    [
-        ("DCOS_ETCD_REPO=/x", "did you mean DCOS_ETCD_REPOSITORY?"),
-        ('Environment="DCOS_ETCD_RECIPIENTS=age1"', "is ignored: remove Environment="),
-        ("TMPDIR=/tmp # large", "the text after # is part of TMPDIR"),
-        ("A='1' # large", "the text after # is part of A"),
-    ],
-)
-def test_likely_mistakes_get_one_warning(tmp_path, line, warning):
+@pytest.mark.parametrize("line", ["A='1' # large", "ETCDCTL_PASSWORD=a #b"])
+def test_a_remark_in_another_value_gets_one_warning(tmp_path, line):
     (tmp_path / "env").write_text(f"{line}\nDCOS_ETCD_SERVICE_HOST=1\nR='a #b'\n")
 
     stderr = call_main("list", tmp_path / "missing", "--env-file", tmp_path / "env").stderr
 
-    assert warning in stderr
+    assert "the text after # is part of" in stderr
     assert stderr.count("warning:") == 1
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("DCOS_ETCD_REPO=/x", "rename it to DCOS_ETCD_REPOSITORY"),
+        ("repository=/x", "rename it to DCOS_ETCD_REPOSITORY"),
+        ("DCOS_ETCD_INCLUDES=/x", "rename it to DCOS_ETCD_INCLUDE"),
+        ("IDENTITY=/x", "rename it to DCOS_ETCD_IDENTITY"),
+        ("ETCDCTL_ENDPOINT=hunter2", "rename it to ETCDCTL_ENDPOINTS"),
+        ('Environment="TZ=hunter2"', "remove Environment="),
+        ("TMPDIR=/tmp # large", "the text after # is part of TMPDIR"),
+        ("DCOS_ETCD_INCLUDE=/a\nDCOS_ETCD_INCLUDE=/b", "line 2 .* sets DCOS_ETCD_INCLUDE again"),
+        ("REPOSITORY=/a\nDCOS_ETCD_REPOSITORY=/b", "sets DCOS_ETCD_REPOSITORY again"),
+    ],
+)
+@pytest.mark.parametrize("arguments", [["list"], ["list", "typed/"], ["copy", "a/", "b/"]])
+def test_a_line_that_would_lose_a_setting_is_an_error(tmp_path, line, cause, arguments):
+    (tmp_path / "env").write_text(f"{line}\n")
+
+    done = call_main(*arguments, "--from-env-file" if "copy" in arguments else "--env-file", tmp_path / "env")
+
+    assert (done.returncode, "hunter2" in done.stderr) == (2, False)
+    assert re.search(cause, done.stderr)
+
+
+def test_the_variables_of_other_programs_are_no_mistakes(archive, tmp_path):
+    names = ["IDENTITY_ENDPOINT", "REPORT_TO", "INCLUDE_PATH", "ETCD_NAME", "ETCD_CERT_FILE", "ETCDCTL_CA_FILE", "TZ"]
+    (tmp_path / "env").write_text("".join(f"{name}=UTC\n" for name in names) + "RECIPIENTS=ops@example.org\n")
+
+    done = call_main("status", archive, "--env-file", tmp_path / "env")
+
+    assert (done.returncode, "env" in done.stderr.replace(str(tmp_path), "")) == (0, False)
+
+
+@pytest.mark.parametrize("name", ["backups/", "etcd.db"])
+def test_a_backup_is_saved_before_a_lost_setting_fails_it(etcd_state, tmp_path, name):
+    (tmp_path / "env").write_text("DCOS_ETCD_INCLUDES=/etc/hosts\n")
+    flags = ["--env-file", tmp_path / "env", *cluster_flags(etcd_state.access)]
+
+    done = call_main("backup", f"{tmp_path}/{name}", *flags)
+
+    assert (done.returncode, "DCOS_ETCD_INCLUDES is unknown" in done.stderr) == (1, True)
+    succeed("verify", tmp_path / name)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        f'REPOSITORY={{}}/\nEnvironment="DCOS_ETCD_RECIPIENTS={KEYS[0].public}"\nEnvironment="TZ=UTC"',
+        f"REPOSITORY={{}}/\nDCOS_ETCD_RECIPIENT={KEYS[0].public}",
+        "REPOSITORY={}/ # the disk",
+        'REPOSITORY={}/\nEnvironment="AWS_ENDPOINT_URL=http://127.0.0.1:1"',
+        "REPOSITORY={}/\nETCDCTL_ENDPOINT=http://127.0.0.1:1",
+    ],
+)
+def test_no_backup_is_saved_as_plaintext_or_in_a_wrong_place(etcd_state, tmp_path, lines):
+    (tmp_path / "env").write_text(lines.format(tmp_path / "backups"))
+
+    done = call_main("backup", "--env-file", tmp_path / "env", *cluster_flags(etcd_state.access))
+
+    assert (done.returncode, os.listdir(tmp_path)) == (2, ["env"])  # noqa: PTH208
+
+
+@pytest.mark.parametrize("includes", [False, True])
+def test_a_backup_by_hand_is_told_each_flag_of_the_job(etcd_state, tmp_path, includes):
+    (tmp_path / "ca.crt").write_text("certificate")
+    job = [f"--recipient={KEYS[0].public}", *[f"--include={tmp_path}/ca.crt"] * includes]
+    backup = ["backup", f"{tmp_path}/backups/", *cluster_flags(etcd_state.access)]
+    succeed(*backup, *job)
+
+    refusal = call_main(*backup, "--pin=upgrade").stderr
+
+    assert ("--recipient" in refusal, "--env-file" in refusal, "--include" in refusal) == (True, True, includes)
 
 
 def test_recipients_are_split_and_yield_to_flags(monkeypatch, tmp_path):
@@ -172,11 +240,11 @@ def test_recipients_are_split_and_yield_to_flags(monkeypatch, tmp_path):
     monkeypatch.setenv("DCOS_ETCD_RECIPIENTS_FILE", str(tmp_path / "keys"))
     monkeypatch.setenv("DCOS_ETCD_RECIPIENT", first)
 
-    keys, [warning] = read_recipients((), None, no_encryption=False)
+    keys, [warning] = read_recipients(fill_defaults(Encryption))
 
     assert keys == [first, second, third, "ssh-ed25519 AAAA me@host", first]
     assert "DCOS_ETCD_RECIPIENT is ignored; did you mean DCOS_ETCD_RECIPIENTS" in warning.message
-    assert read_recipients([second], None, no_encryption=False) == ([second], [])
+    assert read_recipients(fill_defaults(Encryption, recipients=[second])) == ([second], [])
 
 
 def test_recover_takes_the_repository_only_if_it_needs_a_backup(monkeypatch, tmp_path):

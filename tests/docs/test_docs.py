@@ -13,8 +13,8 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import _core, dcos, kubernetes, testing
+from dcos_etcd._base.errors import OTHER_IDS, error_id
 from dcos_etcd._cluster.findings import FINDINGS
-from dcos_etcd.cli._json import OTHER_IDS, error_id
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.help import COMMANDS
 from support.docs.documents import (

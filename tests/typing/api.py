@@ -35,6 +35,15 @@ def back_up(password: str) -> datetime:
     return report.manifest.created_at
 
 
+def use_the_settings_of_the_job() -> None:
+    access: dcos_etcd.Access = {"endpoints": ["https://10.0.0.1:2379"], "tls": dcos_etcd.Tls(cacert="ca.pem")}
+    repository = dcos_etcd.Repository(env_file="job.env", identity=Path("key.txt"))
+    repository.backup(**access, keep_daily=14)
+    dcos_etcd.put_back(repository, prefix="/app/", **dcos_etcd.discover_access())
+    dcos_etcd.diagnose(**repository.access)
+    repository.prune(keep_dayly=14)  # type: ignore[call-arg]
+
+
 async def run_job() -> None:
     plan: dcos_etcd.BackupPlan = await aio.plan_backup("backups/", keep_daily=14)
     dcos_etcd.plan_backup("backups/", keep_daily="14")  # type: ignore[arg-type]

@@ -1,9 +1,13 @@
 """The exceptions that `_base` raises itself. `dcos_etcd.exceptions` exports them, and has all others."""
 
 import os
+import re
 from collections.abc import Callable
+from errno import EDQUOT, ENOSPC
 from functools import partial
 from typing import Any, ClassVar
+
+from dcos_etcd._base.notes import drop_frames
 
 _PUBLIC_MODULE = "dcos_etcd.exceptions"
 """The module that tracebacks and pickles name."""
@@ -14,6 +18,8 @@ class EtcdError(Exception):
 
     Attributes:
         message: The error message, which `str()` also returns.
+        id: The stable name of the error, as in `--json`, such as `no-endpoint-available`.
+        hint: What to do next, or `None`.
     """
 
     __module__ = _PUBLIC_MODULE
@@ -45,6 +51,15 @@ class EtcdError(Exception):
         for name, value in details.items():
             setattr(self, name, value)
 
+    @property
+    def id(self) -> str:
+        return error_id(self)
+
+    @property
+    def hint(self) -> str | None:
+        # An error about a revision of a repository has its own advice.
+        return None if self._reason else self._hint or self._shell_hint
+
     def __str__(self) -> str:
         return self.message
 
@@ -75,3 +90,46 @@ class MissingDependencyError(EtcdError, ImportError):
     def __init__(self, message: str, **details: Any) -> None:  # noqa: ANN401
         super().__init__(message, **details)
         self.name: str | None = self.package
+
+
+OTHER_IDS: dict[type[BaseException], str] = {
+    FileNotFoundError: "file-not-found",
+    PermissionError: "permission-denied",
+    OSError: "io",
+    KeyboardInterrupt: "interrupted",
+    SystemExit: "terminated",
+}
+"""The ids of built-in exceptions. The first class that fits counts."""
+
+
+def error_id(error: BaseException | type[BaseException]) -> str:
+    """Return the id of an exception. That of a class of `dcos_etcd.exceptions` is its name, which never changes."""
+    if isinstance(error, OSError) and error.errno in (ENOSPC, EDQUOT):
+        return "no-disk-space"
+    kind = error if isinstance(error, type) else type(error)
+    name = next((one.__name__ for one in kind.__mro__ if one.__module__ == _PUBLIC_MODULE), None)
+    if name is not None:
+        words = re.findall("[A-Z][a-z]*", name.removesuffix("Error"))
+        return "failed" if name == "EtcdError" else "-".join(words).lower()
+    default: str = getattr(kind, "error_id", "internal")
+    return next((text for base, text in OTHER_IDS.items() if issubclass(kind, base)), default)
+
+
+def find_file_hint(error: OSError) -> str | None:
+    """Return what to do after an error of a file or of an object store."""
+    path = os.fsdecode(error.filename) if isinstance(error.filename, str | bytes | os.PathLike) else ""
+    # Root has no more rights in an object store than other users.
+    if isinstance(error, PermissionError) and os.geteuid() != 0 and "://" not in path:
+        return "run the command as root, or as a user that may access this file"
+    if isinstance(error, FileNotFoundError) and path == "-":
+        return "- does not stand for standard input here: save the data to a file, and give the name of that file"
+    if isinstance(error, FileNotFoundError) and path == "latest":
+        return "leave this word out: a repository gives its newest data"
+    return None
+
+
+def present(error: EtcdError | OSError) -> None:
+    """Prepare an expected error for the caller: it has `id` and `hint`, and its traceback ends at the call."""
+    if not isinstance(error, EtcdError):
+        vars(error).update(id=error_id(error), hint=find_file_hint(error))
+    drop_frames(error)

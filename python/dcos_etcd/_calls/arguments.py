@@ -15,6 +15,7 @@ from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import expand_path, resolve_path
 from dcos_etcd._calls.quantities import MAX_SECONDS, parse_duration, parse_integer, parse_rate
+from dcos_etcd._calls.settings import SETTINGS, find_settings
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
 lazy from dcos_etcd._calls.options import Connection
@@ -96,7 +97,7 @@ def _expand_tls(tls: Tls | None) -> Tls | None:
 
 def core_path(path_or_url: StrPath) -> str:
     """Convert the path or URL of a snapshot or repository to the text that a task of the core parses."""
-    return expand_path(path_or_url)
+    return (find_settings(path_or_url) or SETTINGS.get()).hold(expand_path(path_or_url))
 
 
 def core_store(repository: StrPath | _core.Store) -> str | _core.Store:
@@ -134,7 +135,7 @@ def as_local_path(path_or_url: StrPath) -> Path | None:
 
 def is_repository(path: StrPath) -> bool:
     """Return whether the commands take a path or URL as a repository."""
-    return _core.is_repository(expand_path(path))
+    return _core.is_repository(core_path(path))
 
 
 def to_list(items: str | Iterable[str]) -> list[str]:

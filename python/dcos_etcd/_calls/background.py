@@ -6,6 +6,8 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
 
+from dcos_etcd._base.errors import present
+from dcos_etcd._calls.settings import using_settings
 from dcos_etcd._calls.tasks import StartableTask, run_task
 
 
@@ -30,9 +32,12 @@ class _TaskThread:
 
     def _run(self) -> None:
         try:
-            run_task(self._task)
+            with using_settings(self._task.settings):
+                run_task(self._task)
         except BaseException as error:  # noqa: BLE001 - the `with` block raises it
             self.error = error
+            if isinstance(error, OSError):
+                present(error)
         finally:
             self.settled.set()
 

@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager, suppress
 from typing import Any
 lazy import asyncio
 
+from dcos_etcd._calls.settings import carry_settings
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
 
@@ -18,7 +19,7 @@ class Job[R](Task[R]):
     """Work that was not started yet. `progress` yields the function that gets what the work reports."""
 
     def __init__(self, work: Callable[[Caller], R], progress: AbstractContextManager[Callable[[Any], object]]) -> None:
-        self._work, self._progress = work, progress
+        self._work, self._progress = carry_settings(work), progress
         self._caller = Caller()
         self._outcome: list[R] = []
         self._error: BaseException = CancelledError()

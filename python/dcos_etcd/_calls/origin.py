@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.settings import SETTINGS, find_settings, using_settings
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.models._problems import read_problems
 from dcos_etcd.models.problem import Problem
@@ -35,6 +36,7 @@ class Origin(NamedTuple):
     ) -> tuple[dict[int, datetime], tuple[Problem, ...]]:
         """Return the times of the revisions that were recorded without delay, and warnings about unreadable files."""
         task = _core.find_times(reader, list(revisions), path=self.path, at=at, identities=self.identities)
-        times, warnings = run_raw(task)
+        with using_settings(find_settings(self.path) or SETTINGS.get()):
+            times, warnings = run_raw(task)
         by_revision = {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}
         return by_revision, read_problems(warnings)

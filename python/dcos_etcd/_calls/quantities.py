@@ -35,6 +35,9 @@ _TYPOGRAPHY = {
     **dict.fromkeys((0x2010, 0x2011, 0x2013, 0x2212), "-"),
 }
 
+_TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
 
 class UnknownFormError(ValueError):
     """The text has none of the known forms. A plain `ValueError` means a known form with a wrong or unclear value."""
@@ -146,3 +149,12 @@ def parse_integer(text: str) -> int:
         return int(words)
     except ValueError:
         raise UnknownFormError(f"{text!r} is not a whole number; write only digits, such as 1000") from None
+
+
+def parse_bool(text: str) -> bool:
+    """Convert `true`, `T`, `1` and the other spellings of Go's boolean flags to a boolean."""
+    if text in _TRUE:
+        return True
+    if text in _FALSE:
+        return False
+    raise ValueError(f"{text!r} is neither true nor false")

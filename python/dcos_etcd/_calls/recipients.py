@@ -1,50 +1,26 @@
 """Reads the public keys for which a backup is encrypted, from the arguments or else from variables."""
 
-import os
 import re
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either, option, switch
-from dcos_etcd._base.paths import check_quotes, expand_path
 from dcos_etcd._calls.arguments import list_identities, to_list
+from dcos_etcd._calls.settings import SETTINGS
+from dcos_etcd._calls.variables import RECIPIENTS, RECIPIENTS_FILE, find_meant
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._calls.options import Encryption
 
-RECIPIENTS = "DCOS_ETCD_RECIPIENTS"
-RECIPIENTS_FILE = "DCOS_ETCD_RECIPIENTS_FILE"
 _VARIABLES = (RECIPIENTS, RECIPIENTS_FILE)
 
 # Public keys are separated by commas or lines. White space counts only before a key, because those of SSH contain it.
 _KEY_SEPARATOR = r"[,\r\n]|\s(?=age1|ssh-)"
 
-# Patterns for `NAME=value`. Without our prefix the value decides, because RECIPIENTS can also be meant for mail.
-_TYPO = (
-    r"(?i)(DCOS|ETCD)[\w-]*REC[IE]*P|DCOS_ETCD_(RECI|\w+=\W*age1)|Environment=.*DCOS_ETCD_RECI|"
-    r"RECIPIENTS?(_FILES?=|=\s*$|=.*(age1|ssh-))"
-)
-
-
-def list_key_files(variable: str) -> list[str]:
-    """Return the paths in a variable, or raise `InvalidArgumentError` if one of them does not exist."""
-    paths = [expand_path(path) for path in map(str.strip, os.environ.get(variable, "").split(os.pathsep)) if path]
-    try:
-        for path in paths:
-            check_quotes(variable, path)
-            os.stat(path)  # noqa: PTH116 - the path stays text
-    except OSError as error:
-        # The value is not printed, because it can be a private key by mistake.
-        fix = f"set it to the paths of files with keys, separated by '{os.pathsep}'"
-        if variable == RECIPIENTS_FILE:
-            raise _refusal(f"{variable}: {error.strerror}", fix) from None
-        raise InvalidArgumentError(f"{variable}: {error.strerror}; {fix}, or unset it") from None
-    return paths
-
 
 def has_recipient_variable() -> bool:
     """Return whether a variable names a public key."""
-    return any(os.environ.get(name, "").strip() for name in _VARIABLES)
+    return any(SETTINGS.get().environment.get(name, "").strip() for name in _VARIABLES)
 
 
 def read_recipients(options: Encryption, *, uses_variables: bool = True) -> tuple[list[str], list[Problem]]:
@@ -78,23 +54,26 @@ def read_recipients(options: Encryption, *, uses_variables: bool = True) -> tupl
 
 def _read_variables() -> tuple[list[str], list[str], list[Problem]]:
     """Return the keys, the files with keys, and warnings."""
-    keys = [key for key in map(str.strip, re.split(_KEY_SEPARATOR, os.environ.get(RECIPIENTS, ""))) if key]
-    paths = list_key_files(RECIPIENTS_FILE)
-    typos = [name for name, value in os.environ.items() if name not in _VARIABLES and _is_typo(name, value)]
+    settings = SETTINGS.get()
+    environment = settings.environment
+    keys = [key for key in map(str.strip, re.split(_KEY_SEPARATOR, environment.get(RECIPIENTS, ""))) if key]
+    paths = settings.list_key_files(RECIPIENTS_FILE, way_out=f". {_way_out()}")
+    typos = [name for name, value in environment.items() if name != RECIPIENTS == find_meant(name, value)]
     if not keys and not paths:
+        if fault := next((one for one in settings.faults if one.variable in _VARIABLES), None):
+            raise _refusal(fault.message, fault.hint)
         if typos:
             raise _refusal(f"the variable {typos[0]} is unknown", f"rename it to {RECIPIENTS} or {RECIPIENTS_FILE}")
         # An empty value is what a template leaves if its secret is missing.
-        if empty := [name for name in _VARIABLES if name in os.environ]:
+        if empty := [name for name in _VARIABLES if name in environment]:
             raise _refusal(f"{empty[0]} is empty", "give it a value")
     message = "the variable {} is ignored; did you mean {} or {}?"
     return keys, paths, [make_problem("setting-ignored", message.format(name, *_VARIABLES)) for name in typos]
 
 
-def _is_typo(name: str, value: str) -> bool:
-    return re.match(_TYPO, f"{name}={value}") is not None
+def _way_out() -> str:
+    return f"To store plaintext on purpose, pass {switch('no_encryption')}"
 
 
 def _refusal(cause: str, fix: str) -> InvalidArgumentError:
-    way_out = f"To store plaintext on purpose, pass {switch('no_encryption')}"
-    return InvalidArgumentError(f"{cause}, so nothing would be encrypted: {fix}. {way_out}")
+    return InvalidArgumentError(f"{cause}, so nothing would be encrypted: {fix}. {_way_out()}")

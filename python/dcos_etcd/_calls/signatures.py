@@ -53,9 +53,19 @@ def list_defaults(function: Callable[..., object]) -> dict[str, object]:
     """Return the default of each keyword of a function, without the time that a signature takes."""
     if (known := getattr(function, "_defaults", None)) is not None:
         return dict(known)
-    while hasattr(function, "__wrapped__"):
-        function = function.__wrapped__
-    return dict(function.__kwdefaults__ or {})
+    return dict(_find_source(function).__kwdefaults__ or {})
+
+
+def list_positionals(function: Callable[..., object]) -> tuple[str, ...]:
+    """Return the names of the positional parameters of a function."""
+    code = _find_source(function).__code__
+    return code.co_varnames[: code.co_argcount]
+
+
+def _find_source(function: Callable[..., object]) -> Callable[..., object]:
+    """Return the function whose definition has the parameters. `_like` names it for one that is derived from it."""
+    inner = getattr(function, "_like", None) or getattr(function, "__wrapped__", None)
+    return function if inner is None else _find_source(inner)
 
 
 def check_arguments[**P, R](function: Callable[P, R]) -> Callable[P, R]:

@@ -17,12 +17,15 @@ from typing import TYPE_CHECKING, Any, get_args
 lazy import asyncio
 lazy import inspect
 
-from dcos_etcd._base.notes import drop_frames, is_inner_call
+from dcos_etcd._base.errors import present
+from dcos_etcd._base.notes import is_inner_call
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
+from dcos_etcd._calls.defaults import applying_settings
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._calls.results import log_warnings
+from dcos_etcd._calls.settings import SETTINGS, Settings
 from dcos_etcd._calls.signatures import Described, blame_argument, check_arguments, read_signature
 from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
 from dcos_etcd.exceptions import EtcdError
@@ -62,6 +65,7 @@ class StartableTask[R](Task[R]):
         ends_by_cancellation: True if a cancellation is the normal end of the task, which then saves its work. If this
             fails, the error of the task replaces the exception that has cancelled it.
         companion: Returns a context that is open for as long as the task runs.
+        settings: Those of the call that has created it.
     """
 
     core_task: _core.StartableTask[object]
@@ -71,6 +75,7 @@ class StartableTask[R](Task[R]):
     completion_note: str | None = None
     ends_by_cancellation: bool = False
     companion: Callable[[], AbstractContextManager[None]] = nullcontext
+    settings: Settings = field(default_factory=SETTINGS.get)
 
     if TYPE_CHECKING:
         # The fields can't express that `build_result` must accept the result of `core_task`.
@@ -95,7 +100,7 @@ class StartableTask[R](Task[R]):
         core_task = self.core_task
         with closing(Bridge(core_task)) as bridge, self.open_handler() as dispatch:
             try:
-                core_task.start(pauses=False)
+                core_task.start(pauses=False, variables=self.settings.store_variables)
                 is_running = True
                 while is_running:
                     is_running = core_task.is_running()
@@ -233,7 +238,7 @@ def run_task[R](task: StartableTask[R]) -> R:
 
     with task.open_handler() as dispatch:
         try:
-            core_task.start(pauses=True)
+            core_task.start(pauses=True, variables=task.settings.store_variables)
             wait_for(has_ended)
             return task.build_result(core_task.wait())
         except BaseException as error:
@@ -258,7 +263,7 @@ def run_raw[Raw](core_task: _core.StartableTask[Raw], progress: ProgressArgument
     return run_task(StartableTask(core_task, lambda result: result, progress))
 
 
-def hide_frames[**P, R](function: Callable[P, R]) -> Callable[P, R]:
+def hide_frames[**P, R](function: Callable[P, R], *, has_settings: bool = False) -> Callable[P, R]:
     """Return a public function: it has `check_arguments`, and the traceback of an expected error ends at its caller.
 
     The warnings of its result are logged. A caller in this package, such as the command line, reports them itself.
@@ -268,12 +273,17 @@ def hide_frames[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
+        is_inner = is_inner_call()
         try:
-            result = checked(*args, **kwargs)
+            if has_settings:
+                with applying_settings(function, args, kwargs, is_inner=is_inner) as completed:
+                    result = checked(*args, **completed)
+            else:
+                result = checked(*args, **kwargs)
         except (EtcdError, OSError) as error:
-            drop_frames(error)
+            present(error)
             raise  # this adds no frame, and a notebook would show the last one
-        if not is_inner_call():
+        if not is_inner:
             log_warnings(result)
         return result
 
@@ -293,7 +303,6 @@ def make_blocking[**P, R](function: Callable[P, Task[R]]) -> Callable[P, R]:
     function = check_arguments(wrap_callbacks(Described(create_task, describe)))
 
     @wraps(function)
-    @hide_frames
     def blocking(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True
         task = function(*args, **kwargs)
@@ -303,7 +312,7 @@ def make_blocking[**P, R](function: Callable[P, Task[R]]) -> Callable[P, R]:
             blame_argument(error, function, args, kwargs)
             raise
 
-    return blocking
+    return wraps(function)(hide_frames(blocking, has_settings=True))
 
 
 def task_factory[**P, R](blocking_function: Callable[P, R]) -> Callable[P, StartableTask[R]]:

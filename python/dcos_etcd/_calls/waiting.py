@@ -9,6 +9,7 @@ from contextvars import ContextVar
 lazy from concurrent import futures  # an atexit handler can't import the class itself
 
 from dcos_etcd._base import clock
+from dcos_etcd._calls.settings import SETTINGS
 
 POLL_INTERVAL = 0.05
 
@@ -74,4 +75,5 @@ def pause(seconds: float) -> None:
 
 def open_pool(threads: int) -> futures.ThreadPoolExecutor:
     """Return threads whose waits end together with those of this thread."""
-    return futures.ThreadPoolExecutor(threads or 1, initializer=CALLER.set, initargs=(CALLER.get(),))
+    caller, settings = CALLER.get(), SETTINGS.get()
+    return futures.ThreadPoolExecutor(threads or 1, initializer=lambda: (CALLER.set(caller), SETTINGS.set(settings)))

@@ -28,15 +28,17 @@ from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import accept_option, read_accepted
+from dcos_etcd._calls.settings import SETTINGS, Settings, using_settings
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
+from dcos_etcd._calls.variables import is_store_variable
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._problems import WithNamedWarnings, add_problems, make_problem, read_problems
+from dcos_etcd.models._problems import WithNamedWarnings, add_problems, make_problem, make_problems, read_problems
 lazy from dcos_etcd._commands.job import plan
 lazy from dcos_etcd._commands.job.schedule import check_schedule, monitor, schedule
 lazy from dcos_etcd._commands.job.upkeep import Upkeep
@@ -121,7 +123,7 @@ def backup(
     @cache
     def read_options() -> SaveOptions:
         saving = SaveOptions.read(options, kind=kind, pin=pin)
-        issue_problems(saving.warnings)
+        issue_problems(warning for warning in saving.warnings if not warning.fails)
         return saving
 
     job = JobSettings.read(options)
@@ -150,7 +152,11 @@ class SaveOptions(NamedTuple):
     @classmethod
     def read(cls, options: Saving, *, kind: str | None = None, pin: str | None = None) -> SaveOptions:
         """Check the arguments, and read the public keys."""
+        settings = SETTINGS.get()
+        settings.check(lambda name: is_store_variable(name) or name == "ETCDCTL_ENDPOINTS")  # a wrong place
         keys, warnings = read_recipients(options)
+        faults = dict.fromkeys(f"{fault.message}; {fault.hint}" for fault in settings.faults)
+        warnings += make_problems("settings-rejected", faults)
         core: CoreOptions = {
             "stall_timeout": to_seconds("stall_timeout", options["stall_timeout"]),
             "max_rate": to_rate(options["max_rate"]),
@@ -172,6 +178,7 @@ class BackupTask(Task[BackupReport]):
         find_route: Finds the members before each backup, because a container can have been replaced.
         read_options: Returns the same options in each call.
         before_retry: Reads the settings of a service again; see `schedule`.
+        settings: Those of the call, for a plan that is applied later.
     """
 
     path: StrPath
@@ -182,6 +189,7 @@ class BackupTask(Task[BackupReport]):
     progress: ProgressArgument
     accepted: Sequence[str] = ()
     before_retry: Callable[[], BackupTask | Problem | None] = lambda: None
+    settings: Settings = field(default_factory=SETTINGS.get)
 
     def run(self) -> BackupReport:
         __tracebackhide__ = True
@@ -213,7 +221,7 @@ class BackupTask(Task[BackupReport]):
         report = await run(self._back_up(self.path))
         # A bare URL is a repository if the archive has got a name with an extension.
         if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
-            return _judge_file(report, self.accepted)
+            return _judge_file(report, self.accepted, self.read_warnings())
         upkeep = Upkeep(self.path, self.job)
         upkeep.own_warnings = self.read_warnings()
         try:
@@ -330,7 +338,13 @@ class BackupPlan(WithNamedWarnings, TabularReport):
         Args:
             progress: See `help(dcos_etcd)`. `None` keeps the argument of `plan_backup`.
         """
-        return self._task if progress is None else replace(self._task, progress=progress)
+        task = self._task if progress is None else replace(self._task, progress=progress)
+
+        async def work(run: Runner) -> BackupReport:
+            with using_settings(task.settings):
+                return await run(task)
+
+        return Steps(work)
 
     def _printable(self) -> PrintableReport:
         steps = f"read the backup back{', prune,' if self.prunes else ''} and check the repository"
@@ -375,8 +389,8 @@ def _with_all_warnings(report: JobReport) -> BackupReport:
     return replace(cast("BackupReport", report.backup), problems=tuple(report._list_warnings()))
 
 
-def _judge_file(report: BackupReport, accepted: Sequence[str]) -> BackupReport:
-    """Raise `JobError` if the data of a single file may be old or wrong, or if an included path is missing."""
+def _judge_file(report: BackupReport, accepted: Sequence[str], warnings: Sequence[Problem]) -> BackupReport:
+    """Raise `JobError` if the data of a single file may be old or wrong, or if a path or a setting was left out."""
     failures = []
     code, cause = (
         ("data-doubtful", "has the alarm CORRUPT") if report.corrupt_member else ("no-quorum", "had no quorum")
@@ -386,6 +400,7 @@ def _judge_file(report: BackupReport, accepted: Sequence[str]) -> BackupReport:
         failures.append(FailedStep(step="backup", message=doubt))
     if error := report.include_error:
         failures.append(FailedStep(step="include", message=error))
+    failures += (FailedStep(step="backup", message=one.message) for one in warnings if one.id == "settings-rejected")
     if failures:
         reasons = "; ".join(failure.message for failure in failures)
         raise JobError(

@@ -14,9 +14,10 @@ from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument
 from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.options import JobOptions
 from dcos_etcd._calls.risks import accept_option, read_accepted
+from dcos_etcd._calls.settings import Settings, find_settings
 from dcos_etcd._calls.steps import Runner, Steps
-from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
+from dcos_etcd._calls.variables import replace_store
 from dcos_etcd._commands.job.failures import noting_failure
 from dcos_etcd._commands.job.plan import check_steps
 from dcos_etcd._commands.job.schedule import check_schedule, schedule
@@ -67,9 +68,10 @@ def copy(
 
     Args:
         path: The original repository.
-        destination: The copy, which is created if it does not exist. Its store uses the variables of this process.
+        destination: The copy, which is created if it does not exist. Unless it is a `Repository` with a
+            file, its store uses the variables of this process.
         from_env: The variables for the store of the original, such as `{"AWS_PROFILE": "production"}`. It then gets no
-            other key or endpoint. `None` gives it the variables of this process.
+            other key or endpoint. `None` gives it the settings of a `Repository`, or else those of this process.
         drill: Also test a restore of the newest data in the copy. Encrypted data needs `identity`.
         identity: The file with the private key, for `drill`.
         encryption_config: As in `drill`.
@@ -86,7 +88,10 @@ def copy(
         EtcdError: The original has no backup, or the destination belongs to another cluster.
     """
     job = JobSettings.read(options)
-    variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
+    if from_env is None:
+        variables = (find_settings(path) or Settings()).without_outer_store().environment
+    else:
+        variables = replace_store(os.environ, _check_variables(from_env))
     proof = DrillSettings(list_identities(identity), encryption_config, read_accepted(accept)) if drill else None
     step = CopyJob(path, destination, lambda: variables, job, proof, progress, bool(allow_other_cluster))
     return step.to_task(every, dry_run=dry_run)

@@ -10,9 +10,10 @@ from typing import Any, Unpack
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
-from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, core_path, read_identities, to_seconds
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, read_identities, to_seconds
 from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.options import Checks
+from dcos_etcd._calls.settings import Settings, find_settings, using_settings
 from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking
 from dcos_etcd._commands.check import to_max_ages
 from dcos_etcd._commands.retention import MAX_AGE
@@ -59,15 +60,33 @@ def check(
     if not given:
         raise InvalidArgumentError("paths: the list is empty; name a repository, or a folder that holds some")
     max_age, textfile = options["max_age"], options["textfile"]
+    places = _list_paths(given)
     core_task = _core.check_repositories(
-        [core_path(clean_repository_path(path)) for path in given],
+        places,
         identities=read_identities(identity),
         read_all=read_all,
         timeout=None if timeout is None else to_seconds("timeout", timeout),
         **to_max_ages(MAX_AGE if max_age is None else max_age, options["max_drill_age"]),
     )
-    task = StartableTask(core_task, lambda found: _build_overview(*found, strict=bool(options["strict"])))
+
+    def build(found: tuple[list[dict[str, Any]], list[str], bool]) -> Overview:
+        return _build_overview(found, places, strict=bool(options["strict"]))
+
+    with using_settings(Settings()):  # a plain path has those of the process
+        task = StartableTask(core_task, build)
     return task if textfile is None else FollowedTask(task, partial(_write, clean_local_path("textfile", textfile)))
+
+
+def _list_paths(given: list[StrPath]) -> list[str]:
+    """Return the paths, each with its own settings. A row is known by its path, so two stores can't share one."""
+    places = [(clean_repository_path(path), find_settings(path) or Settings()) for path in given]
+    stores = {path: settings.store_variables for path, settings in places}
+    for path, settings in places:
+        if "://" in path and settings.store_variables != stores[path]:
+            raise InvalidArgumentError(
+                f"paths: {path} is given with different settings; check each in a call of its own"
+            )
+    return [settings.hold(path) for path, settings in places]
 
 
 def _write(textfile: str, outcome: Overview | Exception) -> None:
@@ -81,9 +100,16 @@ def write_overview(textfile: str, overview: Overview) -> None:
     write_textfile(textfile, format_metrics(readings))
 
 
-def _build_overview(rows: list[dict[str, Any]], skipped: list[str], is_single: bool, *, strict: bool) -> Overview:  # noqa: FBT001 - from the core
+def _build_overview(
+    found: tuple[list[dict[str, Any]], list[str], bool], places: list[str], *, strict: bool
+) -> Overview:
+    rows, skipped, is_single = found
     names = _shorten([*(row["path"] for row in rows), *skipped])
-    repositories = (_build_row(name, row, strict=strict) for name, row in zip(names, rows, strict=False))
+    repositories = []
+    for name, row in zip(names, rows, strict=False):
+        place = max((place for place in places if row["path"].startswith(place)), key=len, default="")
+        with using_settings(settings := find_settings(place) or Settings()):
+            repositories.append(_build_row(name, row | {"path": settings.hold(row["path"])}, strict=strict))
     note = skipped and f"these folders have no backups of etcd, and were skipped: {list_some(names[len(rows) :])}"
     return Overview(
         repositories=tuple(repositories),

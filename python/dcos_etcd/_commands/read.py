@@ -19,6 +19,7 @@ from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.results import issue_problems
+from dcos_etcd._calls.settings import SETTINGS
 from dcos_etcd._calls.tasks import StartableTask, hide_frames, make_blocking, run_quietly, run_raw
 from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.models import Alarm, Lease, Member, Role, Salvage, User
@@ -80,15 +81,15 @@ def open(  # noqa: A001 - like `gzip.open`
     snapshot_path, moment = resolve_path(path), choose_moment(at, revision, only_reads=True)
 
     def build_snapshot(core: _core.SnapshotReader) -> Snapshot:
-        snapshot = Snapshot(core, snapshot_path)
+        snapshot = Snapshot(core, settings.hold(snapshot_path))
         issue_problems(snapshot.problems)
         snapshot._at = None if moment.at == _core.LATEST else moment.at
         # Without its slash, a URL could mean a single file in a later read.
         origin = clean_repository_path(path) if core.is_from_repository and not as_local_path(path) else snapshot_path
-        snapshot._origin = Origin(origin, identities)
+        snapshot._origin = Origin(settings.hold(origin), identities)
         return snapshot
 
-    identities = read_identities(identity)
+    identities, settings = read_identities(identity), SETTINGS.get()
     core_task = _core.open_snapshot(
         moment.source(path),
         at_unix_seconds=moment.at,

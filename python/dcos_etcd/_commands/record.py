@@ -16,6 +16,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     to_seconds,
 )
+from dcos_etcd._calls.defaults import applying_settings
 from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.options import Connection, JobOptions, Saving
 from dcos_etcd._calls.results import issue_problems
@@ -76,7 +77,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
             credentials: etcd keeps denying the login, or the token for the object store has expired.
     """
     access, saving = ClusterAccess.read(endpoints, options), SaveOptions.read(options)
-    issue_problems(saving.warnings)
+    issue_problems(warning for warning in saving.warnings if not warning.fails)
     return record_task(
         path,
         access,
@@ -125,13 +126,14 @@ def record_task(
 
 
 def as_context[**P](
-    record: Callable[Concatenate[str, P], None],
-) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
+    record: Callable[Concatenate[StrPath, P], None],
+) -> Callable[Concatenate[StrPath, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
 
     @wraps(record)
-    def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        return in_background(task_factory(record)(path, *args, **kwargs))
+    def record_in_background(path: StrPath, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
+        with applying_settings(record, (path, *args), kwargs, is_inner=False) as completed:
+            return in_background(task_factory(record)(path, *args, **completed))
 
     result = AbstractContextManager[None]
     return Described(record_in_background, lambda: read_signature(record).replace(return_annotation=result))

@@ -2,9 +2,9 @@
 
 import inspect
 import os
-from collections.abc import Callable
-from functools import wraps
-from typing import TYPE_CHECKING, Concatenate, Final
+from collections.abc import Callable, Iterable
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Concatenate, Final, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_repository_path
@@ -14,9 +14,12 @@ from dcos_etcd._calls.arguments import (
     StrPath,
     check_text,
     core_path,
+    list_identities,
     read_identities,
 )
+from dcos_etcd._calls.defaults import read_access
 from dcos_etcd._calls.results import issue_problems
+from dcos_etcd._calls.settings import Settings, find_settings
 from dcos_etcd._calls.tasks import (
     StartableTask,
     hide_frames,
@@ -32,11 +35,13 @@ from dcos_etcd._commands.log.api import log
 from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
 from dcos_etcd._commands.restore import restore
-from dcos_etcd.models import BackupList, RepositoryVerification, StoredBackup
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Access, BackupList, RepositoryVerification, StoredBackup
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
+lazy from dcos_etcd._calls.env_file import read_env_files
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
@@ -49,13 +54,47 @@ _CHOOSING_METHODS = ("drill", "open", "restore", "verify")
 class RepositoryPath:
     """The path or URL of a repository. The base class of `dcos_etcd.Repository` and `dcos_etcd.aio.Repository`."""
 
-    __slots__ = ("path",)
+    __slots__ = ("_settings", "path")
+    _is_repository = True
 
     @hide_frames
-    def __init__(self, path: StrPath) -> None:
-        """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. Nothing is read or created."""
+    def __init__(
+        self,
+        path: StrPath | None = None,
+        *,
+        env_file: StrPath | Iterable[StrPath] | None = None,
+        identity: IdentityFiles = None,
+    ) -> None:
+        """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. It is not read or created yet.
+
+        Its settings apply to its methods, and to each function that gets it or one of its results. An argument of
+        that call beats them. The environment of the process is not changed.
+
+        Args:
+            path: The directory or URL. The default is `REPOSITORY` in `env_file`, or else `DCOS_ETCD_REPOSITORY`.
+            env_file: The settings file of the job, as for `--env-file`, or a list. It can have the key of the store,
+                the recipients, the included files, the private key, and the `ETCDCTL_` settings of the cluster.
+            identity: The file with the private key, or a list of such files.
+        """
+        files = list_identities(env_file)
+        settings = read_env_files(files, "env_file") if files else find_settings(path) or Settings()
+        if files and settings.doubts:
+            issue_problems(make_problems("setting-doubtful", settings.doubts))
+        self._settings = settings._replace(identity=tuple(list_identities(identity)) or settings.identity)
+        if path is None and (path := settings.read_repository()) is None:
+            raise InvalidArgumentError("Repository() needs a path, or an env_file that sets REPOSITORY")
         self.path: Final = clean_repository_path(path)
-        """The path or URL, with a slash at the end. Functions accept it, and also the repository itself."""
+        """The path or URL, with a slash at the end. It is only text: to keep the settings, pass the repository."""
+
+    @property
+    def access(self) -> Access:
+        """The `ETCDCTL_` settings of `env_file` as arguments, as in `dcos_etcd.diagnose(**repository.access)`."""
+        self._settings.check()
+        return cast("Access", read_access(self._settings))
+
+    def __reduce__(self) -> tuple[Callable[..., object], tuple[str]]:
+        """A pickle names the files, and has none of their secrets."""
+        return partial(type(self), env_file=self._settings.files, identity=self._settings.identity), (self.path,)
 
     def __fspath__(self) -> str:
         """Return `path`, so that each function that takes a path takes the repository."""
@@ -66,9 +105,9 @@ class RepositoryPath:
 
 
 def as_method[**P, R](
-    function: Callable[Concatenate[str, P], R], documentation: str | None = None
+    function: Callable[Concatenate[StrPath, P], R], documentation: str | None = None
 ) -> Callable[Concatenate[RepositoryPath, P], R]:
-    """Turn a function whose first argument is a path into a method that passes the path of its repository.
+    """Turn a function whose first argument is a path into a method that passes its repository.
 
     The method has the documentation of the function, unless `documentation` replaces it.
     """
@@ -82,7 +121,7 @@ def as_method[**P, R](
                 f"{method.__qualname__}() takes only keyword arguments; to name a backup, call "
                 f"dcos_etcd.{method.__name__}(backup, ...)"
             )
-        return function(repository.path, *args, **kwargs)
+        return function(repository, *args, **kwargs)
 
     method.__doc__ = documentation or function.__doc__
     return method

@@ -27,6 +27,7 @@ from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError, split_flags
 from dcos_etcd._servers.processes import ReservedPort, run_in_thread
 from dcos_etcd._servers.snapshots import Keys, snapshot_path
+lazy from dcos_etcd.models import Access
 
 POLL_INTERVAL = 0.02
 """Seconds between two checks whether members are ready."""
@@ -322,7 +323,7 @@ class Cluster:
         return urls or [member.client_url for member in self.members]
 
     @property
-    def access(self) -> dict[str, Any]:
+    def access(self) -> Access:
         """The arguments for functions that connect to a cluster, such as `backup`.
 
         They are `endpoints`, `tls`, `user`, `dial_timeout` and `command_timeout`. The timeouts are one minute, so that
@@ -401,8 +402,15 @@ class Cluster:
         (response,) = self._request("get", key).values()
         return next((base64.b64decode(entry.get("value", "")) for entry in response.get("kvs", ())), None)
 
+    @check_arguments
+    def delete(self, key: str | bytes, *, prefix: bool = False) -> int:
+        """Delete a key, or with `prefix` all keys that begin with it, and return their number."""
+        __tracebackhide__ = True
+        (response,) = self._request("del --prefix" if prefix else "del", key).values()
+        return int(response.get("deleted", 0))
+
     def _request(self, command: str, *args: str | bytes) -> dict[str, Any]:
-        """Run `put` or `get` as a transaction, which etcdctl reads from its input.
+        """Run `put`, `get` or `del` as a transaction, which etcdctl reads from its input.
 
         The arguments of a program can't have a zero byte or more than 128 KiB.
         """
@@ -554,7 +562,7 @@ class Cluster:
         """Describe a change that `reset` can't undo, or return `None` if there is none."""
         if [member.name for member in self.members] != list(self.initial_cluster):
             return "members were added or removed"
-        if stopped := [member.name for member in self.members if not member.running]:
+        if stopped := [member.name for member in self.members if member._is_paused or not member.running]:
             return f"{', '.join(stopped)} is stopped"
         try:
             for path, name in (("auth/user/list", "users"), ("auth/role/list", "roles")):

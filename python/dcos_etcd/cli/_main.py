@@ -15,6 +15,7 @@ from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.commands import USER_FLAGS
 from dcos_etcd._base.output.options import naming_flags
 from dcos_etcd._calls.log import reporting_notices
+from dcos_etcd._calls.settings import SETTINGS
 from dcos_etcd.cli._output import (
     BROKEN_PIPE,
     FAILED,
@@ -25,6 +26,7 @@ from dcos_etcd.cli._output import (
     Failure,
     Outcome,
     UsageError,
+    as_usage_error,
     current_outcome,
     end_output,
     print_error,
@@ -160,7 +162,7 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
     """
     try:
         stack.enter_context(load_env_files(find_env_files(arguments)))
-        flags = parse_command_line(arguments)
+        flags = _parse_with_settings(arguments)
         if flags.spec.confirms:
             choose_answer(flags)
     except Exception as error:
@@ -173,6 +175,23 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
             ping_usage_error(arguments)
         raise
     return flags
+
+
+def _parse_with_settings(arguments: Sequence[str]) -> argparse.Namespace:
+    """A fault in a file explains a missing argument, so it comes first. A backup reports it when it is saved."""
+    try:
+        flags = parse_command_line(arguments)
+    except UsageError:
+        _check_settings()
+        raise
+    if not flags.spec.saves_first:
+        _check_settings()
+    return flags
+
+
+@as_usage_error()
+def _check_settings() -> None:
+    SETTINGS.get().check()
 
 
 @contextmanager

@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple, TextIO
 
+from dcos_etcd._base.errors import find_file_hint
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.commands import (
     PROGRAM,
@@ -51,6 +52,15 @@ class UsageError(Exception):
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message)
         self.hint = hint
+
+
+@contextmanager
+def as_usage_error() -> Generator[None]:
+    """Report an invalid setting as a mistake in the command line."""
+    try:
+        yield
+    except InvalidArgumentError as error:
+        raise UsageError(error.message, error._shell_hint) from None
 
 
 class Failure(NamedTuple):
@@ -135,14 +145,7 @@ def describe_error(error: BaseException) -> tuple[str, str | None] | None:
     if isinstance(error, OSError) and error.strerror:
         notes = "".join(map(_format_note, get_notes(error)))
         prefix = "" if error.filename is None else f"{os.fsdecode(error.filename)}: "
-        # Root has no more rights in an object store than other users.
-        is_denied = isinstance(error, PermissionError) and os.geteuid() != 0 and "://" not in prefix
-        hint = "run the command as root, or as a user that may access this file" if is_denied else None
-        if isinstance(error, FileNotFoundError) and prefix == "-: ":
-            hint = "- does not stand for standard input here: save the data to a file, and give the name of that file"
-        if isinstance(error, FileNotFoundError) and prefix == "latest: ":
-            hint = "leave this word out: a repository gives its newest data"
-        return f"{prefix}{error.strerror}{notes}", getattr(error, "_shell_hint", hint)
+        return f"{prefix}{error.strerror}{notes}", getattr(error, "_shell_hint", find_file_hint(error))
     return None
 
 

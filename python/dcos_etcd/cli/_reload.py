@@ -9,7 +9,7 @@ from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
 from dcos_etcd._calls.recipients import has_recipient_variable
 from dcos_etcd.cli._output import UsageError
-from dcos_etcd.cli._parsing.env_file import FROM_FILES, read_env_files, set_variables
+from dcos_etcd.cli._parsing.env_file import export, read_env_files, read_exported
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Problem
 from dcos_etcd.models._problems import make_problem
@@ -27,15 +27,17 @@ def reload_settings[T](
     """
     if not are_files(flags.env_files):
         return None
-    old, was_encrypted = dict(FROM_FILES), backs_up and _is_encrypted(flags)
+    old, was_encrypted = read_exported(), backs_up and _is_encrypted(flags)
     try:
-        if (new := read_env_files(flags.env_files)) == old:
+        new = read_env_files(flags.env_files)
+        if (new.variables, new.faults) == (old.variables, old.faults):
             return None
-        set_variables(new)
+        new.check()
+        export(new)
         new_flags = _read_flags(flags, was_encrypted=was_encrypted) if backs_up else flags
         task = create_task(new_flags)
     except (UsageError, EtcdError, OSError) as error:
-        set_variables(old)
+        export(old)
         message = f"the service keeps its old settings until you correct --env-file: {error}"
         return make_problem("settings-rejected", message)
     vars(flags).update(vars(new_flags))

@@ -12,7 +12,7 @@ from dcos_etcd.exceptions import EtcdError
 
 def with_hints[E: EtcdError](error: E, hint: str, shell_hint: str) -> E:
     """Replace the hints of an error: the one for Python code, and the one for the command line."""
-    vars(error).update(__notes__=[f"hint: {hint}"], _shell_hint=shell_hint)
+    vars(error).update(__notes__=[f"hint: {hint}"], _hint=hint, _shell_hint=shell_hint)
     return error
 
 

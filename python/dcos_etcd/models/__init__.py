@@ -9,7 +9,7 @@ seconds. Times are `datetime` values in UTC.
 # Building all classes would take half of the time of a short command.
 lazy from dcos_etcd.exceptions import DataDefect
 lazy from dcos_etcd.models.advice import AdviceStep
-lazy from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
+lazy from dcos_etcd.models.arguments import Access, DataDirMoveHooks, Progress, Tls
 lazy from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 lazy from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
 lazy from dcos_etcd.models.comparison import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference

@@ -8,6 +8,8 @@ from pathlib import Path, PosixPath
 from types import UnionType
 from typing import TYPE_CHECKING, Any, Union, get_args, get_origin, get_type_hints
 
+from dcos_etcd._calls.settings import SETTINGS
+
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
 
@@ -59,8 +61,18 @@ class UrlPath(PosixPath):
     __fspath__ = __str__
 
 
+class LocalPath(PosixPath):
+    """A path that can have attributes."""
+
+
 def _to_path(path_or_url: str | Path) -> Path:
-    return UrlPath(path_or_url) if "://" in str(path_or_url) else Path(path_or_url)
+    """A path keeps the settings of its repository, so that a later call can read it."""
+    is_url, settings = "://" in str(path_or_url), SETTINGS.get()
+    if not (settings.files or settings.identity):
+        return UrlPath(path_or_url) if is_url else Path(path_or_url)
+    path = UrlPath(path_or_url) if is_url else LocalPath(path_or_url)
+    vars(path)["_settings"] = settings
+    return path
 
 
 def _parse_time(text: str) -> datetime:

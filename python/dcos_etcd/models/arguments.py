@@ -1,8 +1,9 @@
 """Arguments of the API functions: TLS files, progress events and the hooks of a restore."""
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal, Protocol
+from typing import Literal, Protocol, TypedDict
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -23,6 +24,24 @@ class Tls:
     key: str | os.PathLike[str] | None = None
     server_name: str | None = None
     insecure_skip_tls_verify: bool = False
+
+
+class Access(TypedDict, total=False, closed=True):
+    """The arguments that reach a cluster, for `**access`. Each key can be omitted.
+
+    Attributes:
+        endpoints: The URLs of the members.
+        tls: The certificates.
+        user: Name and password.
+        dial_timeout: The timeout for a connection.
+        command_timeout: The timeout for one short request.
+    """
+
+    endpoints: str | Sequence[str]
+    tls: Tls | None
+    user: tuple[str, str] | None
+    dial_timeout: float
+    command_timeout: float
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

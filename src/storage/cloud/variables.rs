@@ -1,7 +1,7 @@
 //! The variables from which the client of a store takes its settings.
 //!
-//! They are those of the process, unless a command uses two stores. Then one of them gets a set of its own, so that no key
-//! or endpoint reaches the other store.
+//! They are those of the process, unless a program uses several stores. Then each gets a set of its own, so that no key or
+//! endpoint reaches another store.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._calls.arguments import StrPath
+from dcos_etcd._calls.settings import carry_settings
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask, Task
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError
@@ -110,7 +111,7 @@ class _Worker:
     @contextmanager
     def running(self) -> Generator[None]:
         """Run the thread during a `with` block. Its end cancels the current step, which the next backup repeats."""
-        thread = threading.Thread(target=self._work, name="dcos-etcd job", daemon=True)
+        thread = threading.Thread(target=carry_settings(self._work), name="dcos-etcd job", daemon=True)
         with self._upkeep.monitor.watching(), advising_prune():
             thread.start()
             try:

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from dcos_etcd._base.output.commands import REBUILD_HINT
 from dcos_etcd._base.paths import expand_path
@@ -18,6 +17,7 @@ from dcos_etcd._machine.discovery.member import are_exclusive
 from dcos_etcd._machine.discovery.settings import DEFAULTS
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
 from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import Access
 
 
 @hide_frames
@@ -68,7 +68,7 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
 
 
 @hide_frames
-def discover_access(root: StrPath = "/") -> dict[str, Any]:
+def discover_access(root: StrPath = "/") -> Access:
     """Return the arguments `endpoints` and `tls` for the cluster of this machine: `backup(path, **discover_access())`.
 
     >>> access = dcos_etcd.discover_access()

@@ -292,6 +292,7 @@ SPEC = Spec(
     _add_args,
     _run,
     ignores_endpoints=None,
+    saves_first=True,
     is_service=_is_service,
     dry_run="check the cluster and PATH, and write nothing",
     writes_archive=True,

@@ -8,20 +8,18 @@ from functools import cache, partial
 
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.risks import read_accepted
-from dcos_etcd._calls.stores import replace_store
+from dcos_etcd._calls.variables import REPOSITORY, refuse, replace_store
 from dcos_etcd._commands.copy import CopyJob, DrillSettings
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._objects import add_encryption_flag
-from dcos_etcd.cli._output import DONE, UsageError, would
+from dcos_etcd.cli._output import DONE, UsageError, as_usage_error, would
 from dcos_etcd.cli._parsing import env_file, shared
-from dcos_etcd.cli._parsing.defaults import REPOSITORY
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import are_files, reload_settings
 from dcos_etcd.cli._report import print_result
 from dcos_etcd.cli._risks import add_accept_flag
-from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Problem
 
 
@@ -68,10 +66,17 @@ def _is_service(flags: argparse.Namespace) -> bool:
     return flags.every is not None and not flags.dry_run
 
 
+@as_usage_error()
+def _read_original(flags: argparse.Namespace) -> dict[str, str]:
+    settings = env_file.read_env_files(flags.from_env_file, "--from-env-file")
+    settings.check()
+    return settings.of_files
+
+
 def _fill_paths(flags: argparse.Namespace) -> None:
     """Take both paths from the files. With one path alone, it would be unclear which repository gets pruned."""
     if flags.original is None and flags.from_env_file and env_file.FROM_FILES.get(REPOSITORY):
-        flags.original = env_file.read_env_files(flags.from_env_file, "--from-env-file").get(REPOSITORY)
+        flags.original = _read_original(flags).get(REPOSITORY)
         flags.path = flags.original and env_file.FROM_FILES[REPOSITORY]
     if not flags.path:
         hint = "give both paths, or set REPOSITORY in both --from-env-file and --env-file"
@@ -108,11 +113,10 @@ def _create_step(flags: argparse.Namespace) -> CopyJob:
         if not flags.from_env_file:
             return outer
         try:
-            found = env_file.read_env_files(flags.from_env_file, "--from-env-file")
+            return replace_store(outer, _read_original(flags))
         except UsageError as error:
             # A service outlives this error, and reads the file again for its next run.
-            raise InvalidArgumentError(str(error)) from None
-        return replace_store(outer, {name: value for name, value in found.items() if value is not None})
+            raise refuse(str(error), error.hint) from None
 
     variables = read_variables if are_files(flags.from_env_file) else cache(read_variables)
     identity, accepted = list(map(os.fspath, flags.identity or ())), read_accepted(flags.accept)

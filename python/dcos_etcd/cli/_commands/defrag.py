@@ -9,6 +9,7 @@ from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._calls.keywords import list_options
 from dcos_etcd._calls.options import Containers
+from dcos_etcd._calls.variables import REPOSITORY
 from dcos_etcd._cluster.defrag.api import TIMEOUT, defrag_task, describe
 from dcos_etcd._cluster.defrag.plan import Request
 from dcos_etcd._commands.route import Route
@@ -30,7 +31,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add(
         "--repository",
         metavar="REPO",
-        help=f"with --compact, wait until its recorder has saved all changes (default ${defaults.REPOSITORY})",
+        help=f"with --compact, wait until its recorder has saved all changes (default ${REPOSITORY})",
     )
     add(
         "--min-gain",
@@ -51,8 +52,8 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _run(flags: argparse.Namespace) -> int:
     connection = read_connection(flags, os.environ)
     connection = shared.route_connection(flags, connection) or complete_connection(connection)
-    if flags.repository is None and os.environ.get(defaults.REPOSITORY, "").strip():
-        flags.repository = defaults.default_repository(os.environ)
+    if flags.repository is None and defaults.has_default_repository():
+        flags.repository = defaults.default_repository()
     request = Request(**{name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member")})
     tunnel: Any = {name: connection.pop(name, None) for name in list_options(Containers)}
     route = Route(ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}), tunnel)

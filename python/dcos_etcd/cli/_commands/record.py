@@ -104,6 +104,7 @@ SPEC = Spec(
     _add_args,
     _run,
     ignores_endpoints=None,
+    saves_first=True,
     is_service=lambda _: True,
     dry_run="check the cluster and REPO, write nothing, and end",
 )

@@ -2,6 +2,7 @@
 
 import argparse
 
+from dcos_etcd._base.errors import error_id
 from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import is_repository, read_identities
 from dcos_etcd._calls.urls import is_bare_url, locate_url
@@ -26,7 +27,6 @@ from dcos_etcd.models import VerifyReport
 lazy from dcos_etcd._commands.drill.damage import mark_bad
 lazy from dcos_etcd._commands.repository import Repository
 lazy from dcos_etcd.cli import _plans
-lazy from dcos_etcd.cli._json import error_id
 lazy from dcos_etcd.models import RepositoryVerification
 
 _CAUSES = ("free-list", "transfer", "zip")

@@ -11,15 +11,11 @@ from typing import Any
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import UserFlags
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list
-from dcos_etcd.cli._output import UsageError, print_warning, warn_about_mode
-from dcos_etcd.cli._parsing.etcdctl import LOGIN_HINT, UNSUPPORTED_VARIABLES
+from dcos_etcd._calls.etcdctl_variables import FILES, build_tls, build_user, read_values
+from dcos_etcd.cli._output import UsageError, as_usage_error, print_warning, warn_about_mode
+from dcos_etcd.cli._parsing.etcdctl import LOGIN_HINT
 from dcos_etcd.cli._parsing.paths import review_path
-from dcos_etcd.cli._parsing.shared import parse_bool, parse_duration
 from dcos_etcd.models import Tls
-
-# Cluster flags that can also be set by an environment variable, such as `ETCDCTL_CACERT`.
-_FLAGS_WITH_VARIABLE = ("endpoints", "cacert", "cert", "key", "user", "password", "dial_timeout", "command_timeout")
-_SWITCHES = ("insecure_skip_tls_verify", "insecure_transport")
 
 
 def read_connection(flags: argparse.Namespace, environment: Mapping[str, str]) -> dict[str, Any]:
@@ -30,7 +26,7 @@ def read_connection(flags: argparse.Namespace, environment: Mapping[str, str]) -
     values = _read_values(flags, environment)
     arguments = {
         "tls": _build_tls(values),
-        "user": _credentials(values.get("user"), values.get("password")),
+        "user": _credentials(values),
         "dial_timeout": values.get("dial_timeout", DIAL_TIMEOUT),
         "command_timeout": values.get("command_timeout", COMMAND_TIMEOUT),
     }
@@ -51,7 +47,7 @@ def _list_endpoints(values: Mapping[str, Any]) -> list[str]:
 def read_user(flags: argparse.Namespace, environment: Mapping[str, str]) -> tuple[str, str] | None:
     """Return only the argument `user` of `read_connection`."""
     values = _read_values(flags, environment)
-    return _credentials(values.get("user"), values.get("password"))
+    return _credentials(values)
 
 
 def given_connection_flags(connection_arguments: Mapping[str, Any]) -> list[str]:
@@ -62,39 +58,27 @@ def given_connection_flags(connection_arguments: Mapping[str, Any]) -> list[str]
 
 def _read_values(flags: argparse.Namespace, environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the values of the flags, and those of the variables for the cluster flags that are not given."""
-    for variable, (harmless, hint) in UNSUPPORTED_VARIABLES.items():
-        if (text := environment.get(variable, "")) not in ("", harmless):
-            raise UsageError(f"{variable}={text} is not supported", f"unset it; {hint}")
     # A cluster that needs the token denies the requests, so it is safe to go on.
     if environment.get("ETCDCTL_AUTH_JWT_TOKEN"):
         print_warning(
             "setting-ignored", f"ETCDCTL_AUTH_JWT_TOKEN is ignored; if the cluster has authentication, {LOGIN_HINT}"
         )
-    values: dict[str, Any] = {}
-    for name in (*_FLAGS_WITH_VARIABLE, *_SWITCHES):
-        variable = f"ETCDCTL_{name.upper()}"
-        if not hasattr(flags, name) and environment.get(variable):
-            parse = parse_bool if name in _SWITCHES else parse_duration if name.endswith("_timeout") else str
-            if name in ("cacert", "cert", "key"):
-                review_path(variable, environment[variable])
-            try:
-                values[name] = parse(environment[variable])
-            except (argparse.ArgumentTypeError, ValueError) as error:
-                raise UsageError(f"{variable}: {error}") from None
+    with as_usage_error():
+        values = read_values(environment, vars(flags))
+    for name in values.keys() & FILES:
+        review_path(f"ETCDCTL_{name.upper()}", values[name])
     return values | vars(flags)
 
 
 def _build_tls(values: Mapping[str, Any]) -> Tls | None:
-    names = ("cacert", "cert", "key", "server_name", "insecure_skip_tls_verify")
-    given = {name: values[name] for name in names if values.get(name)}
-    if "key" in given and _has_private_key(given["key"]):
-        warn_about_mode(given["key"])
-    if "insecure_skip_tls_verify" in given:
+    if values.get("key") and _has_private_key(values["key"]):
+        warn_about_mode(values["key"])
+    if values.get("insecure_skip_tls_verify"):
         risk = "whoever can redirect the connection gets the password, and can forge the data"
         print_warning(
             "setting-doubtful", f"--insecure-skip-tls-verify: the servers' certificates are not checked; {risk}"
         )
-    return Tls(**given) if given or not values.get("insecure_transport", True) else None
+    return build_tls(values)
 
 
 def _has_private_key(path: str) -> bool:
@@ -106,16 +90,10 @@ def _has_private_key(path: str) -> bool:
     return False
 
 
-def _credentials(user: str | None, password: str | None) -> tuple[str, str] | None:
+def _credentials(values: Mapping[str, Any]) -> tuple[str, str] | None:
     """Return the user name and the password. A missing password is asked for on the terminal."""
-    if not user:
-        if password:
-            raise UsageError("--password needs --user")
-        return None
-    if password:
-        return user, password
-    name, colon, password = user.partition(":")
-    return name, password if colon else _ask_password(name)
+    with as_usage_error():
+        return build_user(values, _ask_password)
 
 
 def _ask_password(user_name: str) -> str:

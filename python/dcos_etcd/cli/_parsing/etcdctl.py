@@ -8,6 +8,7 @@ from functools import partial
 lazy from difflib import SequenceMatcher, get_close_matches
 
 from dcos_etcd._base.output.commands import PROGRAM
+from dcos_etcd._calls.etcdctl_variables import UNSUPPORTED_VARIABLES
 from dcos_etcd.exceptions import CorruptSnapshotError
 
 _MIN_SIMILARITY = 0.75
@@ -51,17 +52,6 @@ _COMMAND_HINTS = {
     ),
 }
 """Commands of etcdctl, restic and other tools. An entry with two words comes before that for its first word."""
-
-UNSUPPORTED_VARIABLES = {
-    "ETCDCTL_DISCOVERY_SRV": ("", "give the members with --endpoints"),
-    "ETCDCTL_DISCOVERY_SRV_NAME": ("", "give the members with --endpoints"),
-    "ETCDCTL_API": ("3", "only version 3 of the etcd API is supported"),
-}
-"""Environment variables of etcdctl that this program does not support. It has no flags for them either.
-
-Each variable has one accepted value, and a hint for all other values. If the program ignored a variable, it could
-connect to the wrong servers or skip a check that the user expects.
-"""
 
 LOGIN_HINT = "log in with --user, or with --cert and --key"
 

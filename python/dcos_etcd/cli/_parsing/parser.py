@@ -197,20 +197,20 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     if command not in COMMANDS | HIDDEN_COMMANDS:
         raise UsageError(f"unknown command: {command}", command_hint([command, *rest], COMMANDS))
     parser = build_command_parser(command)
-    warn_about_typos(os.environ)
+    warn_about_typos()
     spec: Spec = parser.get_default("spec")
     typed = {word.partition("=")[0] for word in rest}
     for action in parser._actions:
         action.required &= typed.isdisjoint(spec.substitutes.get(action.dest, ()))
-    positionals = allow_omitted_path(parser, os.environ) if spec.has_repository else []
+    positionals = allow_omitted_path(parser) if spec.has_repository else []
     try:
         _parse_command(parser, rest, flags)
     except UsageError as error:
         error.hint = slip_hint(command, arguments, str(error)) or error.hint
         raise
-    is_filled = fill_path(flags, positionals, os.environ)
+    is_filled = fill_path(flags, positionals)
     review_paths(flags, parser, skipped=positionals[0].dest if is_filled else None)
-    fill_keys(flags, os.environ)
+    fill_keys(flags)
     clean_paths(flags, parser)
     _check_texts(flags, parser)
     flags.warnings = [*given.warnings, *describe_ignored(command, parser.ignored_flags, flags)]

@@ -10,13 +10,11 @@ from typing import Any, Literal
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls import moments, quantities, times
 from dcos_etcd._calls.arguments import PING_SCHEMES
+from dcos_etcd._calls.quantities import parse_bool
 from dcos_etcd.cli._output import UsageError, print_warning
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Tls
-
-_TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-_FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 def _parse_value[T](parse: Callable[[str], T], text: str) -> T:
@@ -48,15 +46,6 @@ def parse_duration(text: str, *, allow_zero: bool = False) -> float:
     if not (seconds or allow_zero):
         raise argparse.ArgumentTypeError(f"{text!r} is too short; it must be more than 0")
     return seconds
-
-
-def parse_bool(text: str) -> bool:
-    """Convert `true`, `T`, `1` and the other spellings of Go's boolean flags to a boolean."""
-    if text in _TRUE:
-        return True
-    if text in _FALSE:
-        return False
-    raise ValueError(f"{text!r} is neither true nor false")
 
 
 def parse_uint(text: str) -> int:

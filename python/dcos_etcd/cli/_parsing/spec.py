@@ -26,6 +26,7 @@ class Spec(NamedTuple):
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
         confirms: True if the command carries out a plan. It gets `--dry-run`, `--ask` and `--yes`, and no `dry_run`.
         writes_archive: True if the path `-` reserves stdout for an archive.
+        saves_first: True if a fault in `--env-file` fails the command only after it has saved the data.
         failed_report: Makes the keys of the command's verdict from the id and the message of an error. They are added
             to the JSON of an error that leaves no report, because jq counts a missing list of reasons as an empty one.
     """
@@ -45,4 +46,5 @@ class Spec(NamedTuple):
     dry_run: str | None = None
     confirms: bool = False
     writes_archive: bool = False
+    saves_first: bool = False
     failed_report: FailedReport | None = None

@@ -12,7 +12,7 @@ from dcos_etcd.cli._commands.objects.targets import Target, find_targets, split_
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag, open_cluster
 from dcos_etcd.cli._output import DONE, UsageError, print_stderr
 from dcos_etcd.cli._parsing import shared
-from dcos_etcd.cli._parsing.defaults import REPOSITORY, default_repository
+from dcos_etcd.cli._parsing.defaults import default_repository, has_default_repository
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.kubernetes import _resources
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
@@ -76,9 +76,9 @@ def _run(flags: argparse.Namespace) -> int:
 
 def _fill_repository(flags: argparse.Namespace) -> None:
     """If a variable names the repository, take the first word as KIND, unless it is a path."""
-    if not os.environ.get(REPOSITORY, "").strip() or flags.path.startswith(("/", ".", "~")) or "://" in flags.path:
+    if not has_default_repository() or flags.path.startswith(("/", ".", "~")) or "://" in flags.path:
         return
-    repository, kind = default_repository(os.environ), flags.path.partition("/")[0]
+    repository, kind = default_repository(), flags.path.partition("/")[0]
     # Many working directories contain `deploy/` or `secrets/`.
     is_kind = not flags.path.endswith("/") and bool(_resources.match(kind, _resources.built_in(b"")))
     if flags.path != repository and (is_kind or not os.path.lexists(flags.path)):

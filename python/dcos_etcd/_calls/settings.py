@@ -1,0 +1,152 @@
+"""The settings of a call or a command. An argument beats a file, which beats the environment.
+
+A `Repository` holds its own, and so do the paths in its results. While a call runs, they are in `SETTINGS`. The command
+line exports the variables of its files instead, because `ssh` and `kubectl` need them too.
+"""
+
+import os
+import re
+from collections.abc import Callable, Generator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import NamedTuple
+
+from dcos_etcd._base.paths import check_quotes, clean_repository_path, expand_path
+from dcos_etcd._calls.variables import INCLUDE, REPOSITORY, is_store_variable, refuse, replace_store
+from dcos_etcd.exceptions import InvalidArgumentError
+
+
+class Fault(NamedTuple):
+    """A line of a file that would lose or falsify a setting. `variable` is the one that it is meant to set."""
+
+    variable: str
+    message: str
+    hint: str
+
+
+class Settings(NamedTuple):
+    """What files and arguments add to the environment.
+
+    Attributes:
+        files: The settings files.
+        variables: Their variables. `None` removes one.
+        faults: Each of them is an error, but a backup is saved first if that is safe.
+        doubts: Warnings about the files.
+        identity: The files with private keys that an argument has named.
+    """
+
+    files: tuple[str, ...] = ()
+    variables: Mapping[str, str | None] = {}
+    faults: tuple[Fault, ...] = ()
+    doubts: tuple[str, ...] = ()
+    identity: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"<Settings of {list(self.files)}>"
+
+    @property
+    def of_files(self) -> dict[str, str]:
+        return {name: value for name, value in self.variables.items() if value is not None}
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return {name: value for name, value in {**os.environ, **self.variables}.items() if value is not None}
+
+    @property
+    def store_variables(self) -> dict[str, str] | None:
+        """The environment for the client of a store, or `None` for that of the process."""
+        return self.environment if self.variables else None
+
+    def without_outer_store(self) -> Settings:
+        """If the files describe a store, drop what the environment says about one, which can be a second store."""
+        if not any(map(is_store_variable, self.variables)):
+            return self
+        return self._replace(variables=dict.fromkeys(os.environ) | replace_store(os.environ, self.of_files))
+
+    def check(self, concerns: Callable[[str], bool] = lambda _: True) -> None:
+        """Raise the first fault in a variable for which `concerns` is true."""
+        for fault in self.faults:
+            if concerns(fault.variable):
+                raise refuse(fault.message, fault.hint)
+
+    def read_repository(self) -> str | None:
+        """Return the repository for a call without a path."""
+        self.check(REPOSITORY.__eq__)
+        if not (path := self.environment.get(REPOSITORY, "").strip()):
+            return None
+        check_quotes(REPOSITORY, path)
+        try:
+            return clean_repository_path(path)
+        except InvalidArgumentError as error:
+            raise InvalidArgumentError(f"{REPOSITORY}: {error}") from None
+
+    def list_includes(self) -> list[str]:
+        paths = [path for path in map(str.strip, re.split(r"[,\r\n]", self.environment.get(INCLUDE, ""))) if path]
+        for path in paths:
+            check_quotes(INCLUDE, path)
+        return paths
+
+    def list_key_files(self, variable: str, *, way_out: str = ", or unset it") -> list[str]:
+        """Return the paths in a variable, or raise `InvalidArgumentError` if one of them does not exist."""
+        written = self.environment.get(variable, "").split(os.pathsep)
+        paths = [expand_path(path) for path in map(str.strip, written) if path]
+        try:
+            for path in paths:
+                check_quotes(variable, path)
+                os.stat(path)  # noqa: PTH116 - the path stays text
+        except OSError as error:
+            # The value is not printed, because it can be a private key by mistake.
+            fix = f"set it to the paths of files with keys, separated by '{os.pathsep}'"
+            raise InvalidArgumentError(f"{variable}: {error.strerror}; {fix}{way_out}") from None
+        return paths
+
+    def hold(self, path: str) -> str:
+        """Return a path that brings these settings to each call that gets it."""
+        if not (self.files or self.identity):
+            return path
+        held = HeldPath(path)
+        held._settings = self
+        return held
+
+
+class HeldPath(str):  # noqa: SLOT000 - it has an attribute
+    """A path or URL with its settings. A copy or a pickle of it is plain text, so that no secret is stored."""
+
+    _settings: Settings
+
+    @property
+    def _store_variables(self) -> dict[str, str] | None:
+        """The core reads this attribute of a path."""
+        return self._settings.store_variables
+
+    def __reduce__(self) -> tuple[type[str], tuple[str]]:
+        return str, (str(self),)
+
+
+SETTINGS = ContextVar("SETTINGS", default=Settings())  # noqa: B039 - it is never changed
+
+
+@contextmanager
+def using_settings(settings: Settings) -> Generator[None]:
+    # A token would fail for a coroutine that is closed in another context.
+    outer = SETTINGS.get()
+    SETTINGS.set(settings)
+    try:
+        yield
+    finally:
+        SETTINGS.set(outer)
+
+
+def carry_settings[**P, R](work: Callable[P, R]) -> Callable[P, R]:
+    """Return a function that has the current settings, even if it runs later or on another thread."""
+    return using_settings(SETTINGS.get())(work)
+
+
+def find_settings(argument: object) -> Settings | None:
+    """Return the settings that a repository, a path, or a result with a path holds."""
+    mistake = getattr(argument, "_arguments", None)
+    for owner in (argument, getattr(argument, "backup", None), isinstance(mistake, dict) and mistake.get("path")):
+        for holder in (owner, getattr(owner, "path", None)):
+            if isinstance(found := getattr(holder, "_settings", None), Settings):
+                return found
+    return None
