@@ -72,7 +72,7 @@ impl<'a> ObjectKey<'a> {
     }
 
     /// Returns a name such as `secrets` or `deployments.apps`.
-    pub(super) fn full_resource(&self) -> String {
+    pub fn full_resource(&self) -> String {
         if self.group.is_empty() { self.resource.to_owned() } else { format!("{}.{}", self.resource, self.group) }
     }
 

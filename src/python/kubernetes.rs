@@ -10,14 +10,19 @@ use pyo3::types::PyDict;
 use pythonize::{depythonize, pythonize};
 use serde_json::Value;
 
+use super::access::PyIdentities;
 use super::error::exceptions;
+use super::location::PySource;
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
+use crate::base::progress::UntilCancelled;
+use crate::commands::files;
 use crate::kubernetes::{
     self, Backing, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
 };
+use crate::repository::Selection;
 
 /// Decodes stored values, with the keys of an encryption configuration.
 #[pyclass(name = "KubernetesDecoder", module = "dcos_etcd._core", frozen)]
@@ -29,6 +34,32 @@ impl PyDecoder {
     fn new(py: Python<'_>, config: Option<PathBuf>) -> Result<Self> {
         let keys = py.detach(|| config.as_deref().map(Keys::read).transpose())?;
         Ok(Self(Decoder::new(keys).into()))
+    }
+
+    /// Returns a decoder with the configurations that the backups include, each chosen by a time and a revision.
+    ///
+    /// A backup that can't be read has none. The reader of its data reports the cause.
+    #[staticmethod]
+    fn of_backups(places: Vec<(PySource, Option<u64>, Option<i64>)>, identities: PyIdentities) -> Self {
+        let find = move || {
+            // Only encrypted backups include files.
+            let readable = places.iter().filter(|_| !identities.0.is_empty());
+            let backups = readable.filter_map(|&(ref source, at, revision)| {
+                let location = source.locate(at.is_some(), &identities.0, &UntilCancelled).ok()?;
+                files::read(
+                    &location,
+                    Selection { at, revision, ..Selection::default() },
+                    &identities.0,
+                    &UntilCancelled,
+                )
+                .ok()
+            });
+            let found = |backup: files::BackupFiles| {
+                backup.included.saved.iter().filter_map(|file| Keys::find(&file.content)).reduce(Keys::join)
+            };
+            backups.filter_map(found).reduce(Keys::join)
+        };
+        Self(Decoder::of_included(find).into())
     }
 
     /// See [`Keys::find`].

@@ -22,9 +22,10 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.moments import Moment, Revision, Source, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.tasks import hide_frames, run_quietly, run_raw
-from dcos_etcd._core import SnapshotReader
+from dcos_etcd._core import KubernetesDecoder, SnapshotReader
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, KeyNotFoundError
 from dcos_etcd.models import Entry, HashKv, SnapshotStats
+lazy from dcos_etcd._calls.decoder import find_decoder
 lazy from dcos_etcd.kubernetes import Cluster
 
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ class ArrowStream(Protocol):
 
 # The maximum number of parts in a prefix that `stats` tries if `depth` is not given.
 _MAX_DEFAULT_DEPTH = 4
+# The share of the bytes from which it divides a prefix.
+_NEARLY_ALL = 0.95
 # The number of keys that are never worth a temporary copy of an archive.
 _FEW_READS = 1000
 
@@ -244,7 +247,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
         Args:
             depth: The number of parts in a prefix. Each part ends with a `/`. A `/` at the beginning of a key is not
-                counted. By default, it is the lowest number that gives several prefixes, and at most 4.
+                counted. By default, it is the lowest number with which no prefix has 95 % of the bytes, and at most 4.
             prefix: See `range`.
             start: See `range`.
             end: See `range`.
@@ -266,9 +269,12 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         stats = compute_stats(1 if depth is None else depth)
         if depth is None:
             for next_depth in range(2, _MAX_DEFAULT_DEPTH + 1):
-                if len(stats.prefixes) != 1:
+                if (largest := _find_dominant(stats)) is None:
                     break
-                stats = compute_stats(next_depth)
+                deeper = compute_stats(next_depth)
+                if _find_dominant(deeper) == largest:
+                    break  # its keys have no further parts
+                stats = deeper
         return stats
 
     @hide_frames
@@ -354,14 +360,27 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         """Return the Kubernetes objects at the revision of this object.
 
         Args:
-            encryption_config: The file of the API server's `--encryption-provider-config`. Encrypted objects need it.
+            encryption_config: The file of the API server's `--encryption-provider-config`, if the backup does not
+                include it.
             etcd_prefix: The API server's `--etcd-prefix`. It is needed only if the snapshot has several clusters.
 
         Raises:
             NoKubernetesDataError: The snapshot has no Kubernetes objects.
             InvalidArgumentError: The configuration is invalid, or one of several clusters must be chosen.
         """
-        return Cluster(self, encryption_config, etcd_prefix)
+        return Cluster(self, self._find_decoder(encryption_config), etcd_prefix)
+
+    def _find_decoder(self, given: StrPath | None) -> KubernetesDecoder:
+        if self._origin is None:
+            return find_decoder(given)
+        return find_decoder(given, [(self._origin.path, self._at, self.revision)], self._origin.identities)
+
+
+def _find_dominant(stats: SnapshotStats) -> bytes | None:
+    """Return the prefix that has nearly all bytes, if there is one."""
+    sizes = {group.prefix: group.key_bytes + group.version_bytes for group in stats.prefixes}
+    least = _NEARLY_ALL * sum(sizes.values())
+    return next((prefix for prefix, size in sizes.items() if size >= least), None)
 
 
 def core_snapshot(

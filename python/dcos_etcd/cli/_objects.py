@@ -15,7 +15,7 @@ def add_encryption_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--encryption-config",
         metavar="FILE",
-        help="the API server's --encryption-provider-config, to decrypt Secrets and other encrypted objects",
+        help="the API server's --encryption-provider-config, to decrypt Secrets (default: the included one)",
     )
 
 

@@ -1,12 +1,13 @@
 """Prints the Kubernetes objects among the values of `get` and `diff --values`."""
 
 import argparse
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
+from dcos_etcd._calls.decoder import find_decoder
 from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
 from dcos_etcd.cli._output import UsageError, print_stderr
 from dcos_etcd.models import Entry
@@ -29,12 +30,16 @@ class ValuePrinter:
     def __init__(self, flags: argparse.Namespace) -> None:
         self._flags = flags
         self._warned: set[str] = set()
-        if flags.encryption_config is not None:
-            _ = self._values  # a broken file is reported before any output
+        # A broken file is reported before any output.
+        self._decoder = None if flags.encryption_config is None else find_decoder(flags.encryption_config)
+
+    def use_included(self, find: Callable[[None], _core.KubernetesDecoder]) -> None:
+        """Without `--encryption-config`, take the one that the backups include. Call this before the first value."""
+        self._decoder = self._decoder or find(None)
 
     @cached_property
     def _values(self) -> Values:
-        return Values(self._flags.encryption_config, show_secrets=self._flags.show_secrets)
+        return Values(self._decoder, show_secrets=self._flags.show_secrets)
 
     def json_fields(self, entry: Entry) -> dict[str, Any]:
         """Return the keys for the JSON of any entry: `value` with the bytes, and `object` if they can be decoded.

@@ -11,7 +11,6 @@ from dcos_etcd._base.output import html
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import PrintableReport
-from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import Key, ProgressArgument, StrPath, to_names
 from dcos_etcd._calls.moments import Time
 from dcos_etcd._calls.tasks import hide_frames
@@ -36,12 +35,9 @@ class Cluster:
     are the same. Objects are returned as they are stored, so a custom resource has its stored version.
     """
 
-    def __init__(
-        self, snapshot: Keys, encryption_config: StrPath | None = None, etcd_prefix: Key | None = None
-    ) -> None:
+    def __init__(self, snapshot: Keys, decoder: _core.KubernetesDecoder, etcd_prefix: Key | None = None) -> None:
         """Use `Snapshot.kubernetes` instead."""
-        config = None if encryption_config is None else expand_path(encryption_config)
-        self._store = Store(snapshot, _core.KubernetesDecoder(config), etcd_prefix)
+        self._store = Store(snapshot, decoder, etcd_prefix)
         self.revision: Final[int] = snapshot.revision
         """The revision at which the objects are read."""
         self.etcd_prefix: Final[str] = self._store.etcd_prefix

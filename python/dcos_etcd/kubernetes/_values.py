@@ -1,6 +1,5 @@
 """Decodes the values of single keys, in a snapshot that can have any other data too."""
 
-from os import PathLike
 from typing import NamedTuple
 
 from dcos_etcd import _core
@@ -43,8 +42,8 @@ class Value(NamedTuple):
 class Values:
     """Decodes and formats values. Those of Secrets are hidden unless `show_secrets` is true."""
 
-    def __init__(self, encryption_config: str | PathLike[str] | None = None, *, show_secrets: bool = False) -> None:
-        self._decoder = _core.KubernetesDecoder(encryption_config)
+    def __init__(self, decoder: _core.KubernetesDecoder | None = None, *, show_secrets: bool = False) -> None:
+        self._decoder = decoder or _core.KubernetesDecoder(None)
         self._show_secrets = show_secrets
 
     def decode(self, entry: Entry) -> Value | None:

@@ -178,6 +178,14 @@ impl Keys {
         text.contains("EncryptionConfig").then(|| Self::parse(&text).ok())?
     }
 
+    /// Returns the keys of two configurations. They only decrypt: the rules of the second one are dropped.
+    #[must_use]
+    pub fn join(mut self, other: Self) -> Self {
+        self.all.extend(other.all);
+        self.plugins.extend(other.plugins);
+        self
+    }
+
     /// Returns the keys of an included file, if it is meant as a configuration. An invalid one has none.
     pub fn recognize(file: &[u8]) -> Option<Box<dyn KeyConfig>> {
         let text = Zeroizing::new(text::decode(file));

@@ -153,6 +153,17 @@ impl Failure {
         matches!(**cause, KmsFailure::Version(_) | KmsFailure::Unreachable { .. } | KmsFailure::TimedOut { .. })
     }
 
+    /// Returns the failure as it would be without a configuration, for one that the user has not chosen.
+    pub(super) fn without_config(self) -> Self {
+        match self {
+            Self::NoKey { provider, name } | Self::WrongKey { provider, name } => Self::NoConfig { provider, name },
+            Self::Kms { name, cause } if !matches!(*cause, KmsFailure::Version(_)) => {
+                Self::Kms { name, cause: Box::new(KmsFailure::NoConfig) }
+            }
+            other => other,
+        }
+    }
+
     pub(super) fn too_deep() -> Self {
         Self::Damaged(format!("it is nested more than {} levels deep", super::MAX_DEPTH))
     }

@@ -15,7 +15,7 @@ mod tests;
 mod versions;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde_json::{Map, Value};
 
@@ -100,35 +100,55 @@ impl Object {
     }
 }
 
+/// Keys that are read when the first value needs them. `None` if there is no configuration.
+type LazyKeys = LazyLock<Option<Keys>, Box<dyn FnOnce() -> Option<Keys> + Send>>;
+
 /// Decodes stored values.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Decoder {
-    /// `None` if the user gave no configuration.
-    keys: Option<Arc<Keys>>,
+    keys: Arc<LazyKeys>,
+    /// True if the keys are from the files of a backup, which no message may quote.
+    are_included: bool,
     served: Served,
+}
+
+impl Default for Decoder {
+    fn default() -> Self {
+        Self::new(None)
+    }
 }
 
 impl Decoder {
     /// Creates a decoder that decrypts with `keys`.
     pub fn new(keys: Option<Keys>) -> Self {
-        Self { keys: keys.map(Arc::new), served: Served::default() }
+        let decoder = Self { are_included: false, ..Self::of_included(|| keys) };
+        decoder.keys();
+        decoder
+    }
+
+    /// Creates a decoder that calls `find` at the first encrypted value, for the keys that a backup includes.
+    pub fn of_included(find: impl FnOnce() -> Option<Keys> + Send + 'static) -> Self {
+        Self { keys: Arc::new(LazyKeys::new(Box::new(find))), are_included: true, served: Served::default() }
     }
 
     /// Returns a decoder for the cluster with APIService objects of these names. It converts to no version that this
     /// cluster lacks.
     #[must_use]
     pub fn for_cluster(&self, api_services: BTreeSet<String>) -> Self {
-        Self { keys: self.keys.clone(), served: Served(api_services) }
+        Self { keys: self.keys.clone(), are_included: self.are_included, served: Served(api_services) }
     }
 
-    /// Returns the keys, or `None` if the user gave no configuration.
+    /// Returns the keys, or `None` if there is no configuration.
     pub fn keys(&self) -> Option<&Keys> {
-        self.keys.as_deref()
+        LazyLock::force(&self.keys).as_ref()
     }
 
-    /// Returns whether decoding a value can wait for another program, which is the plugin of a KMS.
+    /// Returns whether decoding a value can wait: for the keys of a backup, or for the plugin of a KMS.
     pub fn may_wait(&self, value: &[u8]) -> bool {
-        self.keys.is_some() && value.starts_with(kms::PREFIX.as_bytes())
+        match LazyLock::get(&self.keys) {
+            Some(keys) => keys.is_some() && value.starts_with(kms::PREFIX.as_bytes()),
+            None => value.starts_with(Encrypted::PREFIX),
+        }
     }
 
     /// Decodes the value of the etcd key `key`. `revision` is its `mod_revision`, which becomes `resourceVersion`.
@@ -150,8 +170,14 @@ impl Decoder {
         }
         let (mut fields, unknown, mut budget) = match Encrypted::parse(value)? {
             None => parse(value)?,
-            Some(encrypted) if encrypted.provider == "kms" => parse(&encrypted.open_kms(self.keys(), key)?)?,
-            Some(encrypted) => encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)?,
+            Some(encrypted) => {
+                let opened = if encrypted.provider == "kms" {
+                    encrypted.open_kms(self.keys(), key).and_then(|plain| parse(&plain))
+                } else {
+                    encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)
+                };
+                opened.map_err(|failure| if self.are_included { failure.without_config() } else { failure })?
+            }
         };
         versions::convert(&mut fields, &self.served, &mut budget)?;
         if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {

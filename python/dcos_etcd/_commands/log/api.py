@@ -22,6 +22,7 @@ from dcos_etcd._calls.arguments import (
     list_identities,
     read_identities,
 )
+from dcos_etcd._calls.decoder import find_decoder, place_window
 from dcos_etcd._calls.moments import Revisions, Time, choose_window
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
@@ -79,7 +80,8 @@ def log(
         limit: The number of groups above which similar ones are summed up. The largest and the newest deletions stay.
             With `None` or 0, nothing is summed up, and the memory is not limited.
         on_change: A function that is called with each single change, in order.
-        encryption_config: The `EncryptionConfiguration` of Kubernetes. The commands in the result use it too.
+        encryption_config: The `EncryptionConfiguration` of Kubernetes, if the backups do not include it. The commands
+            in the result use it too.
         identity: The file with the private key, if the files are encrypted.
         progress: See `help(dcos_etcd)`.
 
@@ -93,6 +95,7 @@ def log(
     window = choose_window(since, until, revisions, only_reads=True)
     prefixes, keys = encode_filter(prefix, exact_key)
     key_files = list_identities(identity)
+    identities = read_identities(key_files)
     config = None if encryption_config is None else expand_path(encryption_config)
     core_task = _core.list_changes(
         core_path(path),
@@ -102,13 +105,13 @@ def log(
         limit=0 if limit is None else check_integer("limit", limit),
         with_changes=on_change is not None,
         with_strays=False,
-        decoder=_core.KubernetesDecoder(config),
-        identities=read_identities(key_files),
+        decoder=find_decoder(config, place_window(core_path(path), window), identities),
+        identities=identities,
     )
 
     def build_log(found: Log) -> ChangeLog:
         request = Request(
-            found["path"], prefixes + keys, key_files, config, found["has_locked"], deleted, found["backups"]
+            core_path(found["path"]), prefixes + keys, key_files, config, found["has_locked"], deleted, found["backups"]
         )
         return _build_log(found, request, core_path(path))
 

@@ -32,6 +32,7 @@ from dcos_etcd._calls.arguments import (
     to_names,
     to_seconds,
 )
+from dcos_etcd._calls.decoder import find_decoder, place_window
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.keywords import select, takes
 from dcos_etcd._calls.moments import Moment, Revisions, Time, choose_moment, choose_window
@@ -39,6 +40,7 @@ from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.risks import check_risks, find_risks, read_accepted
+from dcos_etcd._calls.settings import carry_settings
 from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._calls.waiting import CALLER, Caller
 from dcos_etcd._commands.log.request import to_time
@@ -209,7 +211,7 @@ def plan_revert(
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
         context: The context in that file. Both also apply to `statefulset`.
         allow_other_cluster: Accept a cluster with other member ids, or another UID of `kube-system`, than the data has.
-        encryption_config: The `EncryptionConfiguration` of Kubernetes. Encrypted objects need it.
+        encryption_config: The `EncryptionConfiguration` of Kubernetes, if the backups do not include it.
         etcd_prefix: The API server's `--etcd-prefix`. It is needed only if etcd has several clusters.
         timeout: How long `apply` waits for deletions to end and for new kinds, and then for volumes and pods.
         identity: The file with the private key, if the files are encrypted.
@@ -253,7 +255,9 @@ def plan_revert(
         raise InvalidArgumentError("name needs kind")
     window = choose_window(since, until, revisions, only_reads=False)
     prefixes, exact_keys = encode_filter(prefix, exact_key)
-    decoder = _core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config))
+    identities = read_identities(identity)
+    places = [(moment.source(source), moment.at, None)] if moment else place_window(core_path(source), window)
+    decoder = find_decoder(encryption_config, places, identities)
     build_request = partial(
         Request,
         source=format_source(source, identity),
@@ -289,7 +293,7 @@ def plan_revert(
         filter=(prefixes, exact_keys),
         only_deleted=deleted,
         decoder=decoder,
-        identities=read_identities(identity),
+        identities=identities,
     )
 
     def create(access: ClusterAccess) -> Job[RevertPlan]:
@@ -355,7 +359,7 @@ def _plan(changes: Changes, request: Request, route: Route, caller: Caller) -> R
     if changes.moment is None:
         work.edges = find_edges(work.span, work.steps, changes, request, caller)
     edges = work.edges
-    carry_out = with_flags(USER_FLAGS.get(), work.carry_out)
+    carry_out = carry_settings(with_flags(USER_FLAGS.get(), work.carry_out))
     return RevertPlan(
         path=found["path"],
         first_revision=found["first"],

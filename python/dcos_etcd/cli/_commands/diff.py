@@ -3,12 +3,15 @@
 import argparse
 import os
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, escape_bytes
+from dcos_etcd._calls.arguments import read_identities
+from dcos_etcd._calls.decoder import Place, find_decoder
+from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._commands import compare
 from dcos_etcd.cli._entries import write_lines
@@ -80,6 +83,14 @@ def _explain_flags(flags: argparse.Namespace) -> Generator[None]:
         raise UsageError(error.message, "; ".join(filter(None, (error._shell_hint, hint)))) from error
 
 
+def _list_places(flags: argparse.Namespace, snapshots: list[tuple[str, str]]) -> Iterator[Place]:
+    for path, suffix in snapshots if flags.values else ():
+        moment = choose_moment(
+            getattr(flags, f"at{suffix}"), getattr(flags, f"revision{suffix}"), suffix, only_reads=True
+        )
+        yield moment.source(path), moment.at, moment.revision
+
+
 def _run(flags: argparse.Namespace) -> int:
     objects = ValuePrinter(flags)
     connection = _connection(flags)
@@ -111,7 +122,8 @@ def _run(flags: argparse.Namespace) -> int:
         side for side in ((flags.a, "_a"), (flags.b, "_b")) if side[0] and not compare.is_live_cluster(side[0])
     ]
     with _explain_flags(flags), hide_warnings(), ExitStack() as progress_bar:
-        identity = resolve_prefixes(flags, "prefix", sources=snapshots)
+        identity: Any = read_identities(resolve_prefixes(flags, "prefix", sources=snapshots))
+        objects.use_included(lambda given: find_decoder(given, _list_places(flags, snapshots), identity))
         update_bar = progress_bar.enter_context(open_progress(flags.progress))
         result = compare.compare(
             flags.a,
@@ -138,6 +150,7 @@ def _run(flags: argparse.Namespace) -> int:
             "revision_a": result.revision_a,
             "revision_b": result.revision_b,
             "keys": result.counts,
+            "growth": result.growth,
             "state": len(result.state),
             "compared": result.compared,
             "equal": result.equal,

@@ -84,6 +84,7 @@ def _print_key(flags: argparse.Namespace) -> int:
     if flags.prefix:
         return _print_prefix(flags, objects)
     with open_snapshot(flags) as snapshot:
+        objects.use_included(snapshot._find_decoder)
         # `os.fsencode` returns the original bytes of the argument KEY, which can be invalid UTF-8.
         key = choose_key(os.fsencode(flags.key), snapshot.history if flags.history else snapshot.__contains__)
         entries = snapshot.history(key) if flags.history else [snapshot[key]]
@@ -160,6 +161,7 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
     if flags.history:
         raise UsageError("--prefix cannot be used with --history")
     with open_snapshot(flags) as snapshot:
+        objects.use_included(snapshot._find_decoder)
         [prefix] = choose_prefixes([os.fsencode(flags.key)], snapshot)
         entries = snapshot.range(prefix=prefix)
         if (first := next(entries, None)) is None:
