@@ -96,6 +96,7 @@ class Member:
     _socket: Path | None = field(default=None, repr=False, kw_only=True)
     """The Unix socket for clients, if the member has no ports. The server then runs in its directory."""
     _process: subprocess.Popen[bytes] | None = field(default=None, repr=False, kw_only=True)
+    _is_paused: bool = field(default=False, repr=False, kw_only=True)
     _joining: bool = field(default=False, repr=False, kw_only=True)
     _startup_log_size: int = field(default=0, repr=False, kw_only=True)
     """Size of the log in bytes when the member was ready for the first time."""
@@ -187,6 +188,23 @@ class Member:
         """Kill the server with SIGKILL."""
         self._shut_down(signal.SIGKILL)
 
+    def pause(self) -> None:
+        """Freeze the server. It keeps its connections, but answers nothing until `resume`, as in a test of timeouts.
+
+        Raises:
+            NotReadyError: The server is not running.
+        """
+        __tracebackhide__ = True
+        self._check_running()
+        if not self._is_paused:
+            self._send_signal(signal.SIGSTOP)
+        self._is_paused = True
+
+    def resume(self) -> None:
+        """Let a paused server go on. `wait` returns when it serves again."""
+        self._is_paused = False
+        self._send_signal(signal.SIGCONT)
+
     @check_arguments
     def restart(self, *, wait: bool = True) -> None:
         """Stop the server and start it again."""
@@ -196,12 +214,14 @@ class Member:
     def _send_signal(self, signal_number: signal.Signals) -> None:
         if process := self._process:
             process.send_signal(signal_number)
+            if self._is_paused:
+                self.resume()  # or it would not handle the signal
 
     def _shut_down(self, signal_number: signal.Signals) -> None:
         if (process := self._process) is None:
             return
 
-        process.send_signal(signal_number)
+        self._send_signal(signal_number)
         if signal_number == signal.SIGKILL or not wait_for_exit(process, STOP_TIMEOUT):
             process.kill()
             # A cancellation must not end this wait, because the clean-up after a cancellation relies on it.
