@@ -114,6 +114,7 @@ class ComparisonResult(TypedDict):
     revision_a: int
     revision_b: int
     counts: Data[models.ComparedKeyCounts]
+    growth: list[Data[models.Growth]]
     metadata: tuple[Data[ClusterMetadata], Data[ClusterMetadata]] | None
     problems: list[Data[models.Problem]]
 

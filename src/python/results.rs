@@ -17,7 +17,7 @@ use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::client::{ClusterMetadata, MemberProbe, PeerProbe, Space};
 use crate::commands::backup::{BackupPlan, BackupReport};
 use crate::commands::check::Check;
-use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
+use crate::commands::compare::{Comparison, Growth, KeyDiffCounts, KeyDifference};
 use crate::commands::copy::CopyReport;
 use crate::commands::diagnose::Diagnosis;
 use crate::commands::drill::DrillPlan;
@@ -255,8 +255,20 @@ into_python!(KeySpaceStats, |py, stats| {
 
 into_python!(KeyDiffCounts, PutBackPlanCounts);
 into_python!(Comparison, |py, comparison| {
-    let Comparison { revision_a, revision_b, counts, metadata, warnings } = comparison;
-    dict!(py, revision_a: revision_a, revision_b: revision_b, counts: counts, metadata: metadata, problems: warnings)
+    let Comparison { revision_a, revision_b, counts, growth, metadata, warnings } = comparison;
+    dict!(
+        py,
+        revision_a: revision_a,
+        revision_b: revision_b,
+        counts: counts,
+        growth: growth,
+        metadata: metadata,
+        problems: warnings,
+    )
+});
+into_python!(Growth, |py, growth| {
+    let Growth { prefix, kind, added, removed, changed, size_change } = growth;
+    dict!(py, prefix: prefix, kind: kind, added: added, removed: removed, changed: changed, size_change: size_change)
 });
 into_python!(KeyDifference, |py, difference| {
     let to_entry = |found: VersionDigest, value: Option<Vec<u8>>| {

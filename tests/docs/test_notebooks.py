@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import lzma
 import pickle
 import re
 import shutil
@@ -174,6 +175,16 @@ def test_a_traceback_has_no_frame_of_the_package(kernel, call):
 
     assert f"----> 1 {call}" in lines
     assert [line for line in lines if line.startswith("File ")] == []
+
+
+def test_a_warning_appears_once_in_each_run_of_a_cell(kernel, archive, tmp_path):
+    (packed := tmp_path / "etcd.tar.gz.xz").write_bytes(lzma.compress(archive.read_bytes()))
+    cell = f"snapshot = dcos_etcd.open({str(packed)!r})\nsnapshot"
+
+    for code in (cell, cell, "snapshot"):
+        contents = [message["content"] for message in kernel.run(code)]
+        shown = "".join(one.get("text", "") + one.get("data", {}).get("text/html", "") for one in contents)
+        assert len(re.findall(r"[Ww]arning: ", shown)) == 1
 
 
 PROGRESS = """

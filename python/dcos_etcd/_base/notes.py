@@ -4,6 +4,8 @@ import sys
 import warnings
 from types import FrameType
 
+_PRINTED: set[tuple[int, str]] = set()
+
 
 def get_notes(error: BaseException) -> tuple[str, ...]:
     return tuple(getattr(error, "__notes__", ()))
@@ -14,7 +16,25 @@ def warn_caller(message: str, category: type[Warning]) -> None:
     level, frame = 1, sys._getframe()
     while frame.f_back is not None and _package_of(frame) == "dcos_etcd":
         level, frame = level + 1, frame.f_back
+    if _find_cell() is not None:
+        frame.f_globals.pop("__warningregistry__", None)  # a cell that runs again has lost its first output
     warnings.warn(message, category, stacklevel=level)
+
+
+def note_printed(message: str) -> None:
+    """Remember a warning that the running cell of a notebook has printed, so that its report does not repeat it."""
+    if (cell := _find_cell()) is not None:
+        _PRINTED.difference_update([one for one in _PRINTED if one[0] != cell])
+        _PRINTED.add((cell, message))
+
+
+def is_printed(message: str) -> bool:
+    return (_find_cell(), message) in _PRINTED
+
+
+def _find_cell() -> int | None:
+    shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+    return getattr(shell, "execution_count", None)
 
 
 def is_inner_call() -> bool:

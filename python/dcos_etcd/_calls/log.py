@@ -6,6 +6,7 @@ or if there is a warning that somebody must see.
 
 import atexit
 import functools
+import re
 import sys
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
@@ -13,6 +14,7 @@ lazy import logging
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.notes import note_printed
 from dcos_etcd._calls.progress import clear_progress_line
 
 ROOT = "dcos_etcd"
@@ -44,6 +46,7 @@ def _root_logger() -> logging.Logger:
         def handle(self, record: logging.LogRecord) -> bool:
             if is_due(record) and logging.lastResort and _list_handlers(logging.getLogger(record.name)) == [self]:
                 logging.lastResort.handle(record)
+                note_printed(re.sub(r"^warning: | \[[\w-]+\]$", "", record.getMessage()))
             return True
 
     logger = logging.getLogger(ROOT)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from contextvars import ContextVar
 
-from dcos_etcd._base.notes import warn_caller
+from dcos_etcd._base.notes import note_printed, warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import Problem
@@ -18,6 +18,7 @@ def issue_problems(problems: Iterable[Problem]) -> None:
     issued = tuple(dict.fromkeys(problems))
     for problem in issued:
         warn_caller(problem.message, SnapshotWarning)
+        note_printed(problem.message)
     _ISSUED.set(issued)
 
 

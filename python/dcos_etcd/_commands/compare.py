@@ -32,7 +32,7 @@ from dcos_etcd._calls.times import is_newest
 from dcos_etcd._commands.route import Route, has_containers
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
+from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, Growth, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
@@ -164,6 +164,7 @@ def compare(
             equal=not counts.total_different and not state,
             prefixes=tuple(filter(None, prefixes)),
             ignore_rewritten=ignore_rewritten,
+            growth=build_model(tuple[Growth, ...], core_result["growth"]),
             problems=(*problems, *make_problems("members-hidden", proxy_warnings)),
         )
 

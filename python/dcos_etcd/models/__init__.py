@@ -12,7 +12,13 @@ lazy from dcos_etcd.models.advice import AdviceStep
 lazy from dcos_etcd.models.arguments import Access, DataDirMoveHooks, Progress, Tls
 lazy from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 lazy from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
-lazy from dcos_etcd.models.comparison import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
+lazy from dcos_etcd.models.comparison import (
+    ClusterStateDifference,
+    ComparedKeyCounts,
+    Comparison,
+    Growth,
+    KeyDifference,
+)
 lazy from dcos_etcd.models.contents import (
     Alarm,
     Entry,
@@ -81,6 +87,7 @@ lazy from dcos_etcd.models.snapshot import (
 lazy from dcos_etcd.models.verification import RepositoryVerification, VerifiedBackup
 
 __all__ = [
+    "Access",
     "AdviceStep",
     "Alarm",
     "BackupList",
@@ -111,6 +118,7 @@ __all__ = [
     "FailedStep",
     "FilesReport",
     "Finding",
+    "Growth",
     "HashKv",
     "IncludedFile",
     "IncludedSummary",

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from dataclasses import InitVar, asdict, dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from operator import add
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 lazy from matplotlib.axes import Axes
@@ -12,7 +11,6 @@ lazy from matplotlib.axes import Axes
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     escape_bytes,
-    format_age,
     format_large_count,
     format_span,
     format_time,
@@ -255,7 +253,7 @@ class ChangeLog(WithProblems, ReportDisplay):
         return plot_changes(self, ax)
 
     def _list_changes(self, *, with_routine: bool = False) -> list[ReportTable | FieldList]:
-        rows = [(_when(one), _span(one), _text(one)) for one in self.groups if with_routine or not one.is_routine]
+        rows = [(_period(one), _span(one), one.summary) for one in self.groups if with_routine or not one.is_routine]
         start = 0 if self.has_times or self.ends_at else 1
         table = ReportTable("Changes", ("TIME", "REVISION", "CHANGES")[start:], (row[start:] for row in rows))
         hidden = len(self.groups) - len(rows)
@@ -298,13 +296,13 @@ def _span(group: ChangeGroup | Mistake) -> str:
     return format_span(group.first_revision, group.last_revision)
 
 
-def _text(group: ChangeGroup) -> str:
-    if group.started_at is None or group.ended_at is None or group.is_late:
-        return group.summary
-    length = group.ended_at - group.started_at
-    return (
-        f"{group.summary}, in {format_age(length)}" if length.total_seconds() >= _MIN_SHOWN_SECONDS else group.summary
-    )
+def _period(group: ChangeGroup) -> str:
+    """Return the times of the first and the last change. The date is repeated only if it differs."""
+    first, last = group.started_at, group.ended_at
+    if first is None or last is None or (last - first).total_seconds() < _MIN_SHOWN_SECONDS:
+        return _when(group)
+    end = format_time(last).removeprefix(f"{first:%Y-%m-%d}T")
+    return f"{format_time(first)}{' or earlier' * group.is_late} to {end}"
 
 
 def _explain_others(log: ChangeLog) -> Iterator[str]:
@@ -323,7 +321,7 @@ def _explain_others(log: ChangeLog) -> Iterator[str]:
 
 
 def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
-    """Draw the writes above the axis and the deletions below it, so that a few deletions are still seen."""
+    """Draw the bars side by side on a logarithmic axis, so that a few deletions are still seen."""
     axes = charts.ensure_axes(ax, 8, "log.plot()")
     starts, width = [float(one.start) for one in log.counts], float(log.step)
     if log.has_times:
@@ -332,18 +330,15 @@ def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
         charts.show_times(axes)
     else:
         axes.xaxis.set_major_formatter(charts.revision_tick)
-    changed, created = [one.changed for one in log.counts], [one.created for one in log.counts]
-    axes.bar(starts, changed, width, align="edge", color=charts.FREE_COLOR, label="changed")
-    axes.bar(starts, created, width, bottom=changed, align="edge", color=charts.LIVE_COLOR, label="created")
-    axes.bar(
-        starts, [-one.deleted for one in log.counts], width, align="edge", color=charts.HISTORY_COLOR, label="deleted"
-    )
+    series = (("created", charts.LIVE_COLOR), ("changed", charts.FREE_COLOR), ("deleted", charts.HISTORY_COLOR))
+    width, most = width / len(series), 0
+    for position, (name, color) in enumerate(series):
+        heights = [getattr(one, name) for one in log.counts]
+        axes.bar([start + position * width for start in starts], heights, width, align="edge", color=color, label=name)
+        most = max([most, *heights])
     axes.set_yscale("symlog", linthresh=1, subs=range(2, 10))
-    # Only powers of ten have a label, so the axis ends at the next one.
-    writes, deletions = map(add, changed, created, strict=True), (step.deleted for step in log.counts)
-    top, bottom = (10 ** len(str(max(counts, default=0))) for counts in (writes, deletions))
-    axes.set_ylim(-bottom, top)
-    axes.yaxis.set_major_formatter(lambda count, _position: f"{abs(count):,.0f}")
+    axes.set_ylim(0, 10 ** len(str(most)))  # only powers of ten have a label
+    axes.yaxis.set_major_formatter(lambda count, _position: f"{count:,.0f}")
     unit = "second" if log.has_times else "revision"
     period = unit if log.step == 1 else f"{log.step:,} {unit}s"
     axes.set_ylabel(f"keys per {period}\n(logarithmic scale)")

@@ -3,9 +3,12 @@
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
+lazy from matplotlib.axes import Axes
+
 from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,
+    format_size,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
@@ -14,10 +17,13 @@ from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd.kubernetes._values import format_cells
+lazy from dcos_etcd.models._growth_plot import plot_growth
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `difference_cells`."""
 _MAX_VALUE_LENGTH = 200
+_MAX_SUMS = 10
+"""The number of printed sums. So many differences need none."""
 
 State: TypeAlias = Member | Lease | User | Role | Alarm | str | bool
 
@@ -94,6 +100,34 @@ class ComparedKeyCounts:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Growth:
+    """The sums of the differences below one prefix. On Kubernetes, each kind of object has its own.
+
+    Attributes:
+        prefix: The prefix. Empty for keys without a `/`.
+        kind: The kind of the objects, such as `pods`, or `None` for other keys.
+        added: The number of keys that only B has.
+        removed: The number of keys that only A has.
+        changed: The number of other different keys.
+        size_change: The bytes of the keys and values in B, minus those in A.
+    """
+
+    prefix: bytes
+    kind: str | None
+    added: int
+    removed: int
+    changed: int
+    size_change: int
+
+    def _name(self) -> str:
+        return self.kind or escape_bytes(self.prefix) or "(none)"
+
+    def _list_cells(self) -> tuple[object, ...]:
+        size = f"{'-' if self.size_change < 0 else '+'}{format_size(abs(self.size_change))}"
+        return self._name(), self.added, self.removed, self.changed, size
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison(WithProblems, TabularReport):
     """The result of `compare`: differences in keys, and in members, leases, users, roles, alarms and versions.
 
@@ -110,6 +144,8 @@ class Comparison(WithProblems, TabularReport):
         problems: The warnings about both sides, for example that a repository has newer recorded changes.
         prefixes: The prefixes of the compared keys. Empty if all keys were compared.
         ignore_rewritten: True if rewritten keys were counted as `same`.
+        growth: The sums of all different keys by prefix, the largest change first. The prefixes are as short as
+            possible, but one with nearly all of the change is divided, into at most four parts.
     """
 
     revision_a: int
@@ -122,6 +158,7 @@ class Comparison(WithProblems, TabularReport):
     problems: tuple[Problem, ...] = field(default=(), compare=False)
     prefixes: tuple[bytes, ...] = field(default=(), compare=False)
     ignore_rewritten: bool = field(default=False, compare=False)
+    growth: tuple[Growth, ...] = field(default=(), compare=False)
 
     @property
     def ok(self) -> bool:
@@ -132,6 +169,17 @@ class Comparison(WithProblems, TabularReport):
     def has_all_different_keys(self) -> bool:
         """True if `keys` contains all different keys, and not only the first ones up to the limit."""
         return len(self.keys) >= self.counts.total_different
+
+    def plot(self, ax: Axes | None = None) -> Axes:
+        """Draw `growth`: what has grown and shrunk from A to B.
+
+        Args:
+            ax: The axes to draw on. `None` creates a new figure.
+
+        Raises:
+            MissingDependencyError: matplotlib is not installed.
+        """
+        return plot_growth(self.growth, ax)
 
     def _printable(self, *, with_keys: bool = True) -> PrintableReport:
         """Show the differences and the summary. Different keys are listed only if `with_keys` is true."""
@@ -154,7 +202,10 @@ class Comparison(WithProblems, TabularReport):
         columns = (*KEY_DIFFERENCE_COLUMNS, *(("VALUE A", "VALUE B") if has_values else ()))
         key_rows = ((*difference_cells(one), *(_format_values(one) if has_values else ())) for one in keys)
         state_rows = ((one.part, one.name, *map(_format_state, (one.a, one.b))) for one in self.state)
+        sums = (one._list_cells() for one in self.growth[:_MAX_SUMS] if counts.total_different > _MAX_SUMS)
+        numbers = ("ADDED", "REMOVED", "CHANGED", "SIZE")
         tables = (
+            ReportTable("largest changes", ("PREFIX OR KIND", *numbers), sums, right_aligned=numbers),
             ReportTable("different keys", columns, key_rows, right_aligned=KEY_DIFFERENCE_COLUMNS[1:5]),
             ReportTable("other differences", ("PART", "NAME", "A", "B"), state_rows),
         )

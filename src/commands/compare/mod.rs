@@ -1,9 +1,11 @@
 //! Finds the differences between two snapshots or live clusters.
 
+mod growth;
 mod keys;
 
 use std::sync::Arc;
 
+pub use growth::Growth;
 pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
 
 use super::open::{Input, Opened, read_metadata};
@@ -58,6 +60,8 @@ pub struct Comparison {
     pub revision_b: i64,
     /// Numbers of keys for each kind of difference.
     pub counts: KeyDiffCounts,
+    /// The sums of all differences by prefix.
+    pub growth: Vec<Growth>,
     /// Metadata of A and B, see [`CompareOptions::with_metadata`].
     pub metadata: Option<(ClusterMetadata, ClusterMetadata)>,
     /// Warnings about the opened files.
@@ -105,10 +109,13 @@ pub async fn compare(
     }
     warnings.extend(options.accepted.check(risks)?);
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(ranges);
-    let mut remaining = options.max_differences;
+    let (mut remaining, mut tally) = (options.max_differences, growth::Tally::new());
     let walk = async {
         while let Some(mut batch) = comparer.next_differences(progress).await? {
             batch.retain(|difference| !options.ignore_rewritten || difference.change != KeyChangeKind::Rewritten);
+            for difference in &batch {
+                tally.add(difference);
+            }
             batch.truncate(remaining);
             remaining -= batch.len();
             if !batch.is_empty() {
@@ -124,7 +131,14 @@ pub async fn compare(
         counts.rewritten = 0;
     }
     let (revision_a, revision_b) = comparer.revisions();
-    Ok(Comparison { revision_a, revision_b, counts, metadata: metadata_a.zip(metadata_b), warnings })
+    Ok(Comparison {
+        revision_a,
+        revision_b,
+        counts,
+        growth: tally.finish(),
+        metadata: metadata_a.zip(metadata_b),
+        warnings,
+    })
 }
 
 impl Side {

@@ -4,10 +4,12 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 """
 
 import re
+from dataclasses import replace
 from datetime import UTC, datetime
 from html import escape
 
 from dcos_etcd import _core
+from dcos_etcd._base.notes import is_printed
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 
@@ -40,7 +42,12 @@ _CONTENT_SECURITY_POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-
 
 
 def html_fragment(report: PrintableReport, max_rows: int | None = _MAX_NOTEBOOK_ROWS) -> str:
-    """Format a report as an HTML fragment for a notebook. Tables have at most `max_rows` rows."""
+    """Format a report as an HTML fragment for a notebook. Tables have at most `max_rows` rows.
+
+    With such a limit, the warnings that the cell has already printed are left out too.
+    """
+    if max_rows is not None:
+        report = replace(report, warnings=tuple(warning for warning in report.warnings if not is_printed(warning)))
     blocks = "".join(_format_block(block, max_rows) for block in report.all_blocks())
     title = _escape(report.title)
     return f'<section class="{_CLASSES}"><style>{_STYLE}</style><h3>{title}</h3>{blocks}</section>'
