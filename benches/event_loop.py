@@ -15,7 +15,7 @@ from functools import partial
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from cost import percentile
-from dcos_etcd import aio
+from dcos_etcd import Access, aio
 from fill import run_server
 from heartbeat import Beat, Heartbeat
 from report import format_table
