@@ -16,12 +16,12 @@ use super::tls::TlsClient;
 use super::transport;
 use crate::base::error::{Error, Result};
 
-/// HTTP/2 flow control window of one stream in bytes. The window is large enough for a fast network with a delay of 50
-/// ms, and it limits the memory use.
+/// HTTP/2 flow control window of one stream in bytes. It limits both the memory that a slow reader needs, and the bytes
+/// for each round trip.
 const STREAM_WINDOW: u32 = 4 << 20;
 
-/// HTTP/2 flow control window of a whole connection in bytes.
-const CONNECTION_WINDOW: u32 = 8 << 20;
+/// The largest window for a snapshot. It allows 320 MiB/s at a round trip of 100 ms.
+const SNAPSHOT_WINDOW: u32 = 32 << 20;
 
 /// Idle time of a connection before the client sends an HTTP/2 keepalive ping. etcd disconnects clients that ping more
 /// often than every 5 s (`--grpc-keepalive-min-time`).
@@ -36,6 +36,7 @@ pub struct EndpointConnector {
     endpoints: Vec<EndpointUrl>,
     pub(super) tls: TlsClient,
     requires_leader: bool,
+    window: u32,
 }
 
 impl EndpointConnector {
@@ -47,13 +48,19 @@ impl EndpointConnector {
         access.validate()?;
         let tls = TlsClient::load(&access.tls.clone().unwrap_or_default())?;
         let (endpoints, requires_leader) = (access.parse_endpoints()?, false);
-        Ok(Self { endpoints, tls, requires_leader, access: access.clone() })
+        Ok(Self { endpoints, tls, requires_leader, window: STREAM_WINDOW, access: access.clone() })
     }
 
     /// Makes the servers reject requests while they have no leader. Otherwise, if a server is cut off from its cluster,
     /// a watch on that server stays open and receives no changes.
     pub fn require_leader(self) -> Self {
         Self { requires_leader: true, ..self }
+    }
+
+    /// Lets a snapshot fill a long link. With `max_rate`, the server may be ahead by only a quarter of a second.
+    pub fn for_snapshot(self, max_rate: Option<u64>) -> Self {
+        let wanted = max_rate.and_then(|rate| u32::try_from(rate / 4).ok()).unwrap_or(SNAPSHOT_WINDOW);
+        Self { window: wanted.clamp(STREAM_WINDOW, SNAPSHOT_WINDOW), ..self }
     }
 
     /// Returns the endpoints from the options without duplicates, in the original order.
@@ -107,8 +114,8 @@ impl EndpointConnector {
             .origin(origin.unwrap_or_else(|| Uri::from_static("http://localhost")))
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW);
+            .initial_stream_window_size(self.window)
+            .initial_connection_window_size(2 * self.window);
         let (target, tls) = (endpoint.clone(), self.tls.clone());
         let opener = service_fn(move |_| transport::open(target.clone(), tls.clone(), dial_timeout));
         let connected = timeout(dial_timeout, dial.connect_with_connector(opener)).await;

@@ -156,6 +156,13 @@ pub fn backup_name(archive_path: &Path) -> String {
     file_name.split_once('.').map_or(&*file_name, |(name, _)| name).to_owned()
 }
 
+impl StoredBackup {
+    /// Returns where the manifest of a backup of ours is.
+    pub fn manifest_location(&self) -> Option<Location> {
+        Some(self.location.parent().filter(|_| self.tool.is_none())?.join(&manifest_name(&self.name)))
+    }
+}
+
 /// Returns the file name of the manifest of a backup.
 pub(super) fn manifest_name(backup_name: &str) -> String {
     format!("{backup_name}.{MANIFEST_EXTENSION}")

@@ -72,6 +72,17 @@ impl Location {
         self.as_remote().map_or_else(|| self.warnings(), Remote::take_warnings)
     }
 
+    /// Requests files in an object store that are about to be read in this order, for as long as the result is kept. A file
+    /// that is read twice must be listed twice.
+    #[cfg_attr(not(feature = "client"), expect(unused_variables))]
+    pub fn fetch_ahead(files: &[Self]) -> impl Send + use<> {
+        #[cfg(feature = "client")]
+        {
+            let objects = files.iter().filter_map(Self::as_remote);
+            objects.clone().next().filter(|_| files.len() > 1).and_then(|first| first.announce(objects))
+        }
+    }
+
     /// Returns the location of a path on this machine, even if it looks like a URL.
     pub fn local(path: impl Into<PathBuf>) -> Self {
         Self {

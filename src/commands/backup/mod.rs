@@ -193,7 +193,7 @@ pub struct BackupReport {
 pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
     options.check()?;
-    let connector = EndpointConnector::new(&options.access)?;
+    let connector = EndpointConnector::new(&options.access)?.for_snapshot(options.max_rate);
     let location = &locate(location, options)?;
     let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Problems::default());
     loop {

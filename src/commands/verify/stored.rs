@@ -1,5 +1,6 @@
 //! Checks the backups of a repository, each as far as the private keys allow.
 
+use std::iter::repeat_n;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::verify_file;
@@ -12,6 +13,8 @@ use crate::repository::marks::MarkKind;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Budget, Checked, Repository, Selection, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
 
 /// Options of [`verify_stored`].
 #[derive(Debug, Clone, Default)]
@@ -77,6 +80,7 @@ pub fn verify_stored(
         report.failures.extend(timeline.lost_backup());
     }
     let (mut start, total) = (0, backups.iter().map(|backup| timeline.stored(*backup).size).sum());
+    let ahead = Location::fetch_ahead(&list_reads(timeline, &backups, identities));
     for backup in backups {
         let size = survey.timeline().stored(backup).size;
         let part = Part { whole: progress, start, size, total, done: AtomicU64::new(start) };
@@ -84,6 +88,7 @@ pub fn verify_stored(
         start += size;
         progress.report_progress(ProgressStage::Read, start, Some(total))?;
     }
+    drop(ahead);
     if options.all && !survey.timeline().is_foreign() {
         verify_changes(&mut survey, &mut report)?;
     }
@@ -101,6 +106,16 @@ pub fn verify_stored(
         report.failures.push(format!("no key of {IDENTITY} decrypts any of these backups"));
     }
     Ok(report)
+}
+
+/// Returns the files that [`verify_backup`] opens for these backups, in order.
+fn list_reads(timeline: &Timeline, backups: &[usize], identities: &Identities) -> Vec<Location> {
+    let reads = backups.iter().map(|backup| timeline.stored(*backup)).flat_map(|backup| {
+        // Without a key, the archive is opened again for its hash.
+        let archives = repeat_n(backup.location.clone(), 1 + usize::from(backup.encrypted && identities.is_empty()));
+        backup.manifest_location().into_iter().chain(archives)
+    });
+    reads.collect()
 }
 
 /// Returns the newest backup, after the one to which a restore adds the recorded changes, if that is another one.

@@ -194,8 +194,7 @@ impl ChangeLog {
         Ok(file)
     }
 
-    /// Calls `visit` for each file in the order of `names`, while another thread reads the next file. Stops after the
-    /// first error.
+    /// Calls `visit` for each file in the order of `names`, while the next files are read. Stops after the first error.
     pub fn for_each_file(
         &self,
         names: &[ChangeFileName],
@@ -203,6 +202,8 @@ impl ChangeLog {
         visit: &mut dyn FnMut(&ChangeFileName, &CompressedFile) -> Result<()>,
     ) -> Result<()> {
         let Some(first_name) = names.first() else { return Ok(()) };
+        let _ahead =
+            Location::fetch_ahead(&Vec::from_iter(names.iter().map(|name| self.dir.join(&self.stored_name(name)))));
         thread::scope(|scope| {
             let (sender, files) = sync_channel(0);
             let cancel_flag = cancel_flag();

@@ -1,6 +1,6 @@
 //! Sends the requests to an object store, and waits for the answers.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
@@ -19,6 +19,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
 use super::access::{Bucket, connect};
+use super::ahead::{Announcement, Announcements, START_LEN, Start};
 use super::answer::Answer;
 use super::blob::BlobRequest;
 use super::failure::{aborted, error_while, is_denial, listing_error, with_origin, wrong_length};
@@ -69,6 +70,7 @@ struct Session {
     /// Threads that run the requests. `None` only after `drop` has taken them.
     runtime: Option<Runtime>,
     bucket: Bucket,
+    announcements: Announcements,
 }
 
 impl Session {
@@ -81,7 +83,7 @@ impl Session {
             .enable_all()
             .build()
             .map_err(Error::io("connecting to", &url.to_path()))?;
-        Ok(Self { runtime: Some(runtime), bucket })
+        Ok(Self { runtime: Some(runtime), bucket, announcements: Announcements::default() })
     }
 }
 
@@ -176,7 +178,7 @@ impl ObjectClient {
         // `send` only fails if the caller no longer waits for the result.
         let (sender, result) = sync_channel(1);
         let task = match self.session() {
-            Ok(Session { runtime, bucket }) => runtime.as_ref().map(|runtime| {
+            Ok(Session { runtime, bucket, .. }) => runtime.as_ref().map(|runtime| {
                 let (request, origin) = (request(Arc::clone(&bucket.store)), bucket.origin.clone());
                 let task = runtime.spawn(async move {
                     let _ = sender.send(request.await.map_err(|error| with_origin(error, origin)));
@@ -202,13 +204,28 @@ impl ObjectClient {
 
     /// Reads a part of an object, and the metadata of the object.
     pub(super) fn read_range(&self, url: &ObjectUrl, range: Range<u64>) -> object_store::Result<(Bytes, ObjectMeta)> {
+        let announced = if range == (0..START_LEN) { self.take_announced(url) } else { None };
+        announced.unwrap_or_else(|| self.start_range(url, range)).wait()
+    }
+
+    /// Starts the request of [`Self::read_range`].
+    pub(super) fn start_range(&self, url: &ObjectUrl, range: Range<u64>) -> Start {
         let name = url.object_name();
         let options = GetOptions { range: Some(GetRange::Bounded(range)), ..GetOptions::default() };
-        self.run_request(|store| async move {
+        self.start_request(|store| async move {
             let answer = store.get_opts(&name, options).await?;
             let metadata = answer.meta.clone();
             Ok((receive_body(answer).await?, metadata))
         })
+    }
+
+    /// Requests objects that are about to be read in this order.
+    pub(super) fn announce(&self, urls: VecDeque<ObjectUrl>) -> Option<Announcement> {
+        Some(self.session().ok()?.announcements.add(urls, self))
+    }
+
+    fn take_announced(&self, url: &ObjectUrl) -> Option<Start> {
+        self.session().ok()?.announcements.take(url, self)
     }
 
     /// Starts to read a part of an object. If `e_tag` is given, the request fails if the object has another ETag.
@@ -261,6 +278,13 @@ impl ObjectClient {
     /// Reads a whole object.
     pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
         let read = || {
+            match self.take_announced(url).map(PendingRequest::wait) {
+                Some(Ok((start, metadata))) if start.len() as u64 == metadata.size => return Ok(start),
+                // After an outage, a second request would wait as long again.
+                Some(Err(error)) if Answer::of(&error).status().is_empty() => return Err(error),
+                // The object is larger or empty, or the answer to a plain request must name the cause.
+                _ => {}
+            }
             let name = url.object_name();
             self.run_request(|store| async move {
                 let answer = store.get(&name).await?;

@@ -7,6 +7,7 @@
 //! and debug output never contain a secret.
 
 mod access;
+mod ahead;
 mod answer;
 mod blob;
 mod client;
@@ -26,6 +27,7 @@ mod upload;
 mod url;
 mod variables;
 
+pub use ahead::Announcement;
 pub use connection::client_builder;
 pub(crate) use connection::explain_distrust;
 pub use failure::has_expired_credentials;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bbolt::ReadAt;
 use bytes::Bytes;
 
+use super::ahead::START_LEN;
 use super::client::{ObjectClient, PendingRequest};
 use super::failure::{aborted, error_while, to_io_error};
 use super::remote::Remote;
@@ -16,7 +17,7 @@ use crate::base::error::Result;
 
 /// Number of bytes at the start and at the end of an object that are kept in memory. The format of a snapshot file and
 /// the list of its blocks are read from there.
-const EDGE_LEN: u64 = 256 << 10;
+const EDGE_LEN: u64 = START_LEN;
 
 /// Length of the parts that are read with one request.
 const PART_LEN: u64 = 4 << 20;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::ahead::Announcement;
 use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
 use super::url::{ObjectService, ObjectUrl};
@@ -90,6 +91,12 @@ impl Remote {
 
     pub(in crate::storage) fn read(&self, max_len: u64) -> Result<Vec<u8>> {
         self.client.read_object(&self.url, max_len)
+    }
+
+    /// Requests objects ahead. Those of another client are left out.
+    pub(in crate::storage) fn announce<'a>(&self, objects: impl Iterator<Item = &'a Self>) -> Option<Announcement> {
+        let own = objects.filter(|object| Arc::ptr_eq(&object.client, &self.client));
+        self.client.announce(own.map(|object| object.url.clone()).collect())
     }
 
     /// Fails unless the object has `len` bytes.
