@@ -14,6 +14,7 @@ from dcos_etcd._cluster.recover.export import Export
 from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._core_types import (
     BackupPlan,
+    CheckedRow,
     ComparisonResult,
     Data,
     DiagnosisResult,
@@ -486,7 +487,7 @@ def check_repositories(
     max_age: int | None,
     max_drill_age: int | None,
     timeout: float | None,
-) -> StartableTask[tuple[list[dict[str, Any]], list[str], bool]]: ...
+) -> StartableTask[tuple[list[CheckedRow], list[str], bool]]: ...
 def probe_repository(path: str | Store, archive: str | None) -> StartableTask[tuple[()]]: ...
 def accept_dangers(
     path: str, names: list[str], *, identities: Identities, read_all: bool, dry_run: bool

@@ -3,7 +3,7 @@
 This module does not exist at run time: import it under `TYPE_CHECKING`. The paths below are relative to `src`.
 """
 
-from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar, overload
+from typing import Any, Generic, Literal, NotRequired, TypeAlias, TypedDict, TypeVar, overload
 
 from dcos_etcd import models
 from dcos_etcd._cluster.examine.sources import Details
@@ -117,6 +117,13 @@ class ComparisonResult(TypedDict):
     growth: list[Data[models.Growth]]
     metadata: tuple[Data[ClusterMetadata], Data[ClusterMetadata]] | None
     problems: list[Data[models.Problem]]
+
+class CheckedRow(TypedDict):
+    """See `Overview` in `python/results.rs`. The other keys go unread into `CheckedRepository`."""
+
+    path: str
+    error: NotRequired[Exception]
+    check: NotRequired[Data[models.RepositoryCheck]]
 
 class PutBackResult(TypedDict):
     """See `commands/put_back/apply.rs`. The other keys go unread into `PutBackReport`."""

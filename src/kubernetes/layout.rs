@@ -59,6 +59,13 @@ impl<'a> ObjectKey<'a> {
         })
     }
 
+    /// Returns the prefix of all objects of this key's resource, and its name. Only the usual roots count.
+    pub fn find_kind(key: &[u8]) -> Option<(&[u8], String)> {
+        let object = ObjectKey::parse(key).filter(|object| is_usual_root(object.root))?;
+        let own_len = object.name.len() + object.namespace.map_or(0, |name| name.len() + 1);
+        Some((key.get(..key.len().checked_sub(own_len)?)?, object.full_resource()))
+    }
+
     /// Splits a key whose value may prove a root. Below an unusual root, a built-in kind is the likelier reading.
     pub(super) fn as_proof(key: &'a [u8]) -> Option<Self> {
         let shortest = Self::parse(key)?;
@@ -72,7 +79,7 @@ impl<'a> ObjectKey<'a> {
     }
 
     /// Returns a name such as `secrets` or `deployments.apps`.
-    pub fn full_resource(&self) -> String {
+    pub(super) fn full_resource(&self) -> String {
         if self.group.is_empty() { self.resource.to_owned() } else { format!("{}.{}", self.resource, self.group) }
     }
 

@@ -14,6 +14,7 @@ use crate::base::progress::Progress;
 use crate::base::risk::Accepted;
 use crate::client::ClusterAccess;
 use crate::commands::compare::{CompareOptions, Side, compare};
+use crate::kubernetes::ObjectKey;
 
 /// A snapshot or a cluster, as Python passes it to a comparison.
 #[derive(FromPyObject)]
@@ -77,6 +78,7 @@ pub(super) fn compare_key_spaces(
         with_metadata,
         ignore_rewritten,
         max_differences,
+        find_kind: ObjectKey::find_kind,
     };
     let (a, b) = (a.into_argument(py)?, b.into_argument(py)?);
     let work = |reporter: Arc<TaskReporter>| async move {

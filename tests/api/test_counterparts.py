@@ -30,8 +30,9 @@ def call(request):
 
     def call_function(name, *args, **kwargs):
         module = aio if request.param == "aio" else dcos_etcd
-        function = getattr(module, name, None) or getattr(module.Repository(args[0]), name)
-        result = function(*args[not hasattr(module, name) :], **kwargs)
+        is_method = name == "check" or not hasattr(module, name)  # the function `check` is for several repositories
+        function = getattr(module.Repository(args[0]) if is_method else module, name)
+        result = function(*args[is_method:], **kwargs)
         return asyncio.run(result) if module is aio else result
 
     return call_function

@@ -43,8 +43,10 @@ NAMED_TUPLES = ("Entry", "KeyWithValueSize", "KeyWithVersionCount", "LoggedChang
 
 
 def list_dataclass_models() -> list[Any]:
-    """Return all models that are dataclasses. `DataDirMoveHooks` is a protocol."""
-    return [getattr(models, name) for name in models.__all__ if name not in {"DataDirMoveHooks", *NAMED_TUPLES}]
+    """Return all models that are dataclasses. `DataDirMoveHooks` is a protocol, and `Access` a dictionary."""
+    return [
+        getattr(models, name) for name in models.__all__ if name not in {"Access", "DataDirMoveHooks", *NAMED_TUPLES}
+    ]
 
 
 def test_models_are_frozen_slotted_and_documented() -> None:

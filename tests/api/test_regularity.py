@@ -9,6 +9,7 @@ import re
 import shutil
 from collections import defaultdict
 from types import SimpleNamespace
+from typing import Unpack, get_origin
 
 import pytest
 
@@ -52,6 +53,7 @@ SEVERAL_TYPES = {
     "name": "`plan_revert` and `manifests` take several",
     "namespace": "`plan_revert` takes several",
     "path": "`put_back` also takes an open snapshot",
+    "progress": "a recovery and a defragmentation have their own events",
     "revision": "an open snapshot has no later data, and so no `latest`",
 }
 
@@ -86,7 +88,7 @@ def test_arguments_come_together(name, companions):
 def test_the_source_is_called_path():
     first = {name: next(iter(PARAMETERS[name].values())) for name in FUNCTIONS}
 
-    assert {one.name for one in first.values() if "StrPath" in str(one.annotation)} == {"path", "root"}
+    assert {one.name for one in first.values() if "PathLike" in str(one.annotation)} == {"a", "path", "paths", "root"}
 
 
 @pytest.mark.parametrize(
@@ -108,7 +110,7 @@ def test_the_options_for_dcos_are_those_that_are_passed_on(options, target, fixe
 def test_a_type_checker_knows_every_argument():
     rests = [one for parameters in PARAMETERS.values() for one in parameters.values() if one.kind is one.VAR_KEYWORD]
 
-    assert {one.annotation.partition("[")[0] for one in rests} == {"Unpack"}
+    assert {get_origin(one.annotation) for one in rests} == {Unpack}
 
 
 def test_each_slow_function_is_also_a_coroutine():
@@ -274,6 +276,7 @@ def build_with_verdict(name, *, ok):
             "strict": False,
             "failed_steps": () if ok else (dcos_etcd.FailedStep(step="prune", message="denied"),),
         },
+        "Overview": {"repositories": [ok]},
         "PutBackReport": {
             "planned": SimpleNamespace(create=1, update=1, delete=0, held=0),
             "conflicts": (),
@@ -383,6 +386,8 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
     frame = result.to_pandas(table)
 
     fields = [field for field in inspect.get_annotations(list_tables(cls)[table]) if not field.startswith("_")]
+    if (name, table) == ("Overview", "repositories"):
+        fields = fields[:7]  # one row for each repository, without the nested results
     fields = ["warnings" if field == "problems" else field for field in fields]
     assert [field for field in fields if not any(column.startswith(field) for column in frame)] == []
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"use one of .*{table}"):
@@ -394,7 +399,7 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
 # The functions that do the work of each command.
 COUNTERPARTS = {
     "backup": "open_tunnel backup dcos.backup",
-    "check": "Repository.check",
+    "check": "Repository.check check",
     "copy": "copy",
     "defrag": "defrag",
     "diagnostic": "diagnose diagnose_member diagnose_all_members dcos.diagnostic",

@@ -1,6 +1,7 @@
 """Tests the settings that a `Repository` holds, and the `id` and `hint` of errors."""
 
 import asyncio
+import copy
 import inspect
 import json
 import os
@@ -73,6 +74,8 @@ def test_results_keep_the_settings_of_their_repository(pair, etcd_state):
     second.plan_backup().apply()
 
     assert dcos_etcd.verify(report).ok
+    assert dcos_etcd.verify(copy.deepcopy(report)).ok
+    assert dcos_etcd.verify(pickle.loads(pickle.dumps(dcos_etcd.check(first))).repositories[0]).ok  # noqa: S301
     assert dcos_etcd.status(first.list().backups[0]).revision == report.revision
     assert [one.key for one in dcos_etcd.compare(first, second).keys] == [b"/new"]
     assert dcos_etcd.compare(second).ok
@@ -84,11 +87,11 @@ def test_results_keep_the_settings_of_their_repository(pair, etcd_state):
 @needs("programs")
 def test_a_copy_and_a_check_span_two_stores(pair, tmp_path):
     original = pair[0]
-    copy = Repository(f"s3://backups/copy-{tmp_path.name}/", env_file=tmp_path / "1.env")
+    second = Repository(f"s3://backups/copy-{tmp_path.name}/", env_file=tmp_path / "1.env")
     original.backup()
 
-    assert dcos_etcd.copy(original, copy, drill=True).drill.ok
-    assert [row.ok for row in dcos_etcd.check([original, copy]).repositories] == [True, True]
+    assert dcos_etcd.copy(original, second, drill=True).drill.ok
+    assert [row.ok for row in dcos_etcd.check([original, second]).repositories] == [True, True]
     assert pair[1].list().backups == ()
 
 
@@ -145,6 +148,30 @@ def test_an_argument_beats_the_file_which_beats_the_environment(etcd_state, tmp_
     assert [dcos_etcd.status(report).revision for report in reports[:2]] == [reports[0].revision] * 2
 
 
+def test_a_stored_report_without_its_file_asks_no_other_store(etcd_state, tmp_path):
+    report = Repository(tmp_path / "backups", env_file=write_settings(tmp_path / "env")).backup(**etcd_state.access)
+    stored = pickle.dumps(report)
+    (tmp_path / "env").unlink()
+
+    loaded = pickle.loads(stored)  # noqa: S301
+
+    assert loaded == report
+    with pytest.raises(InvalidArgumentError, match="cannot read"):
+        dcos_etcd.verify(loaded)
+
+
+@needs("programs")
+def test_the_shell_adds_no_endpoint_and_no_recipient_to_the_file(pair, tmp_path, monkeypatch):
+    (tmp_path / "keys").write_text(KEYS[2].public)
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:1")
+    monkeypatch.setenv("DCOS_ETCD_RECIPIENTS_FILE", str(tmp_path / "keys"))
+
+    report = pair[0].backup()
+
+    with pytest.raises(InvalidArgumentError):
+        dcos_etcd.status(report, identity=KEYS[2].write(tmp_path / "other.key"))
+
+
 def test_the_file_has_the_login_and_no_output_has_its_secrets(tmp_path):
     with Cluster(1, tls=True, auth=("root", "hunter2")) as cluster:
         files = {f"ETCDCTL_{name.upper()}": getattr(cluster.access["tls"], name) for name in ("cacert", "cert", "key")}
@@ -153,7 +180,7 @@ def test_the_file_has_the_login_and_no_output_has_its_secrets(tmp_path):
         results = [repository, repository.backup(), repository.list(), repository.log(), dcos_etcd.check(repository)]
 
         assert dcos_etcd.diagnose(**pickle.loads(pickle.dumps(repository)).access).ok  # noqa: S301
-    assert "hunter2" not in f"{results!r} {repository._settings!r} {pickle.dumps(results)!r}"
+    assert "hunter2" not in f"{results!r} {repository._settings!r} {repository.access} {pickle.dumps(results)!r}"
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,8 @@ def test_every_switch_refuses_text(tmp_path):
         for name, function in (FUNCTIONS | METHODS | {"Cluster": testing.Cluster}).items()
         for parameter in inspect.signature(function).parameters.values()
         if isinstance(parameter.default, bool)
-        and parameter.annotation not in ("bool | StrPath", "bool | Revisions | None")
+        and parameter.name != "salvage"
+        and "tuple" not in str(parameter.annotation)
     ]
 
     assert len(switches) > 100
@@ -86,6 +87,7 @@ def usual(tmp_path, monkeypatch):
         "kind": "cm",
         "reason": "upgrade",
         "keys": {},
+        "paths": "repo",
         "revision": 2,
         "dry_run": True,
         "dial_timeout": 0.01,

@@ -167,6 +167,7 @@ def test_a_remark_in_another_value_gets_one_warning(tmp_path, line):
         ("DCOS_ETCD_INCLUDES=/x", "rename it to DCOS_ETCD_INCLUDE"),
         ("IDENTITY=/x", "rename it to DCOS_ETCD_IDENTITY"),
         ("ETCDCTL_ENDPOINT=hunter2", "rename it to ETCDCTL_ENDPOINTS"),
+        ("AWS_ENDPONT_URL=hunter2", "rename it to AWS_ENDPOINT_URL"),
         ('Environment="TZ=hunter2"', "remove Environment="),
         ("TMPDIR=/tmp # large", "the text after # is part of TMPDIR"),
         ("DCOS_ETCD_INCLUDE=/a\nDCOS_ETCD_INCLUDE=/b", "line 2 .* sets DCOS_ETCD_INCLUDE again"),
@@ -185,6 +186,7 @@ def test_a_line_that_would_lose_a_setting_is_an_error(tmp_path, line, cause, arg
 
 def test_the_variables_of_other_programs_are_no_mistakes(archive, tmp_path):
     names = ["IDENTITY_ENDPOINT", "REPORT_TO", "INCLUDE_PATH", "ETCD_NAME", "ETCD_CERT_FILE", "ETCDCTL_CA_FILE", "TZ"]
+    names += ["AWS_ENDPOINT_URL_STS", "AWS_DEFAULT_REGION", "AWS_ENDPOINT"]
     (tmp_path / "env").write_text("".join(f"{name}=UTC\n" for name in names) + "RECIPIENTS=ops@example.org\n")
 
     done = call_main("status", archive, "--env-file", tmp_path / "env")

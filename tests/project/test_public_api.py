@@ -39,7 +39,7 @@ def test_the_names_that_pytest_adds_are_not_public(tmp_path):
 
 @pytest.mark.parametrize("module", [dcos_etcd, dcos_etcd.aio], ids=["blocking", "aio"])
 def test_annotations_name_the_result_and_not_the_task(module) -> None:
-    for function, result in ((module.backup, "BackupReport"), (module.plan_backup, "BackupPlan")):
+    for function, result in ((module.backup, dcos_etcd.BackupReport), (module.plan_backup, dcos_etcd.BackupPlan)):
         assert function.__annotations__["return"] == inspect.signature(function).return_annotation == result
 
 

@@ -12,7 +12,7 @@ def search(pattern, files):
     return sorted(found)
 
 
-STEPS = search(r'(?:noting_failure\(|FailedStep\(step=)"(\w+)"', "python/dcos_etcd/_commands/**/*.py")
+STEPS = search(r'(?:(?:noting|describe)_failure\(|FailedStep\(step=)"(\w+)"', "python/dcos_etcd/_commands/**/*.py")
 FAILURES = [f"{step}-failed" for step in STEPS]
 CLASSES = {name: kind for name, (kind, _) in _core.problem_table().items()}
 ALERTS = [name for name, kind in CLASSES.items() if kind == "alert"]

@@ -12,6 +12,7 @@ from dcos_etcd.models import (
     ChangeCounts,
     ChangeGroup,
     ChangeLog,
+    CheckedRepository,
     ClusterStateDifference,
     ComparedKeyCounts,
     Comparison,
@@ -34,6 +35,7 @@ from dcos_etcd.models import (
     Lease,
     MemberList,
     NearbyChanges,
+    Overview,
     PrefixStats,
     Problem,
     PruneDecision,
@@ -330,6 +332,11 @@ REPORTS: dict[str, Any] = {
         copy_with_fields(sample_reports.BACKUP, path=Path(b"\xff<b>.tar.gz".decode(errors="surrogateescape"))),
     ),
 }
+REPORTS["overview"] = Overview(
+    repositories=(
+        CheckedRepository(name="<b>", path="all/<b>/", problems=REPORTS["check"].problems, check=REPORTS["check"]),
+    )
+)
 REPORTS["job"] = JobReport(
     backup=REPORTS["backup"], check=REPORTS["check"], failed_steps=(FailedStep(step="prune", message="<b> is locked"),)
 )

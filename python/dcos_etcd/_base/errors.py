@@ -7,7 +7,7 @@ from errno import EDQUOT, ENOSPC
 from functools import partial
 from typing import Any, ClassVar
 
-from dcos_etcd._base.notes import drop_frames
+lazy from dcos_etcd._base.notes import drop_frames
 
 _PUBLIC_MODULE = "dcos_etcd.exceptions"
 """The module that tracebacks and pickles name."""

@@ -5,7 +5,7 @@ import numbers
 import operator
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self, TypeAlias, TypeGuard, cast
@@ -14,11 +14,10 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import expand_path, resolve_path
+from dcos_etcd._base.settings import SETTINGS, find_settings
 from dcos_etcd._calls.quantities import MAX_SECONDS, parse_duration, parse_integer, parse_rate
-from dcos_etcd._calls.settings import SETTINGS, find_settings
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
-lazy from dcos_etcd._calls.options import Connection
 
 StrPath: TypeAlias = str | os.PathLike[str]
 IdentityFiles: TypeAlias = StrPath | Iterable[StrPath] | None
@@ -57,8 +56,8 @@ class ClusterAccess:
         self.command_timeout = to_seconds("command_timeout", command_timeout)
 
     @classmethod
-    def read(cls, endpoints: str | Iterable[str], options: Connection) -> Self:
-        """Check the endpoints and the options of a public function."""
+    def read(cls, endpoints: str | Iterable[str], options: Mapping[str, Any]) -> Self:
+        """Check the endpoints of a public function, and its options of the group `Connection`."""
         return cls(endpoints, options["tls"], options["user"], options["dial_timeout"], options["command_timeout"])
 
     def to_flags(self) -> UserFlags:

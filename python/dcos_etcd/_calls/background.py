@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from dcos_etcd._base.errors import present
-from dcos_etcd._calls.settings import using_settings
+from dcos_etcd._base.settings import using_settings
 from dcos_etcd._calls.tasks import StartableTask, run_task
 
 

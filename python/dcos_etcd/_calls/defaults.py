@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from dcos_etcd._base.output.commands import USER_FLAGS
+from dcos_etcd._base.settings import SETTINGS, Settings, find_settings, using_settings
+from dcos_etcd._base.variables import IDENTITY, refuse
 from dcos_etcd._calls.arguments import to_list
-from dcos_etcd._calls.settings import SETTINGS, Settings, find_settings, using_settings
 from dcos_etcd._calls.signatures import list_defaults, list_positionals
-from dcos_etcd._calls.variables import IDENTITY, refuse
 lazy from dcos_etcd._calls import etcdctl_variables
 
 _PATHS = ("path", "paths", "a", "b", "destination", "repository")
@@ -57,7 +57,17 @@ def read_access(settings: Settings) -> dict[str, Any]:
     access: dict[str, Any] = {name: values[name] for name in ("dial_timeout", "command_timeout") if name in values}
     access["endpoints"] = to_list(values.get("endpoints", ""))
     access |= {"tls": etcdctl_variables.build_tls(values), "user": etcdctl_variables.build_user(values, _ask_nobody)}
+    access["user"] = access["user"] and _Login(access["user"])
     return {name: value for name, value in access.items() if value}
+
+
+class _Login(tuple[str, str]):
+    """Name and password. A notebook stores what it shows, so it does not get the password."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return f"({self[0]!r}, <hidden>)"
 
 
 def _read_connection(settings: Settings, given: Mapping[str, object], omitted: set[str]) -> dict[str, Any]:

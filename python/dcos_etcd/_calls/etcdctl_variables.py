@@ -4,8 +4,8 @@ from collections.abc import Callable, Container, Mapping
 from typing import Any
 
 from dcos_etcd._base.paths import check_quotes
+from dcos_etcd._base.variables import refuse
 from dcos_etcd._calls.quantities import parse_bool, parse_duration
-from dcos_etcd._calls.variables import refuse
 from dcos_etcd.models import Tls
 
 UNSUPPORTED_VARIABLES = {

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, suppress
 from typing import Any
 lazy import asyncio
 
-from dcos_etcd._calls.settings import carry_settings
+from dcos_etcd._base.settings import carry_settings
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
 

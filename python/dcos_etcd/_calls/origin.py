@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from dcos_etcd import _core
+from dcos_etcd._base.settings import SETTINGS, find_settings, using_settings
 from dcos_etcd._calls.moments import choose_moment
-from dcos_etcd._calls.settings import SETTINGS, find_settings, using_settings
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.models._problems import read_problems
 from dcos_etcd.models.problem import Problem

@@ -4,9 +4,9 @@ import re
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either, option, switch
+from dcos_etcd._base.settings import SETTINGS
+from dcos_etcd._base.variables import RECIPIENTS, RECIPIENTS_FILE, find_meant
 from dcos_etcd._calls.arguments import list_identities, to_list
-from dcos_etcd._calls.settings import SETTINGS
-from dcos_etcd._calls.variables import RECIPIENTS, RECIPIENTS_FILE, find_meant
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem

@@ -19,13 +19,13 @@ lazy import inspect
 
 from dcos_etcd._base.errors import present
 from dcos_etcd._base.notes import is_inner_call
+from dcos_etcd._base.settings import SETTINGS, Settings
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
 from dcos_etcd._calls.defaults import applying_settings
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._calls.results import log_warnings
-from dcos_etcd._calls.settings import SETTINGS, Settings
 from dcos_etcd._calls.signatures import Described, blame_argument, check_arguments, read_signature
 from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
 from dcos_etcd.exceptions import EtcdError

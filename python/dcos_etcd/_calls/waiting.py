@@ -9,7 +9,7 @@ from contextvars import ContextVar
 lazy from concurrent import futures  # an atexit handler can't import the class itself
 
 from dcos_etcd._base import clock
-from dcos_etcd._calls.settings import SETTINGS
+from dcos_etcd._base.settings import SETTINGS
 
 POLL_INTERVAL = 0.05
 

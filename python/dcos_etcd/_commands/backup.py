@@ -10,6 +10,8 @@ from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
+from dcos_etcd._base.settings import SETTINGS, Settings, using_settings
+from dcos_etcd._base.variables import is_store_variable
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     ClusterAccess,
@@ -28,11 +30,9 @@ from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import accept_option, read_accepted
-from dcos_etcd._calls.settings import SETTINGS, Settings, using_settings
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
-from dcos_etcd._calls.variables import is_store_variable
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError

@@ -10,14 +10,14 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.settings import Settings, find_settings
+from dcos_etcd._base.variables import replace_store
 from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath, core_path, list_identities
 from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.options import JobOptions
 from dcos_etcd._calls.risks import accept_option, read_accepted
-from dcos_etcd._calls.settings import Settings, find_settings
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
-from dcos_etcd._calls.variables import replace_store
 from dcos_etcd._commands.job.failures import noting_failure
 from dcos_etcd._commands.job.plan import check_steps
 from dcos_etcd._commands.job.schedule import check_schedule, schedule

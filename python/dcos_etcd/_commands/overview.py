@@ -5,15 +5,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
-from typing import Any, Unpack
+from typing import TYPE_CHECKING, Unpack
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
+from dcos_etcd._base.settings import Settings, find_settings, using_settings
 from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, read_identities, to_seconds
 from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.options import Checks
-from dcos_etcd._calls.settings import Settings, find_settings, using_settings
 from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking
 from dcos_etcd._commands.check import to_max_ages
 from dcos_etcd._commands.retention import MAX_AGE
@@ -23,6 +23,9 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problems
 lazy from dcos_etcd._commands.job.failures import describe_failure
 lazy from dcos_etcd._commands.metrics import Reading, format_metrics, write_textfile
+
+if TYPE_CHECKING:
+    from dcos_etcd._core_types import CheckedRow
 
 
 class _Options(Checks, closed=True): ...
@@ -69,7 +72,7 @@ def check(
         **to_max_ages(MAX_AGE if max_age is None else max_age, options["max_drill_age"]),
     )
 
-    def build(found: tuple[list[dict[str, Any]], list[str], bool]) -> Overview:
+    def build(found: tuple[list[CheckedRow], list[str], bool]) -> Overview:
         return _build_overview(found, places, strict=bool(options["strict"]))
 
     with using_settings(Settings()):  # a plain path has those of the process
@@ -100,16 +103,14 @@ def write_overview(textfile: str, overview: Overview) -> None:
     write_textfile(textfile, format_metrics(readings))
 
 
-def _build_overview(
-    found: tuple[list[dict[str, Any]], list[str], bool], places: list[str], *, strict: bool
-) -> Overview:
+def _build_overview(found: tuple[list[CheckedRow], list[str], bool], places: list[str], *, strict: bool) -> Overview:
     rows, skipped, is_single = found
     names = _shorten([*(row["path"] for row in rows), *skipped])
     repositories = []
     for name, row in zip(names, rows, strict=False):
         place = max((place for place in places if row["path"].startswith(place)), key=len, default="")
         with using_settings(settings := find_settings(place) or Settings()):
-            repositories.append(_build_row(name, row | {"path": settings.hold(row["path"])}, strict=strict))
+            repositories.append(_build_row(name, {**row, "path": settings.hold(row["path"])}, strict=strict))
     note = skipped and f"these folders have no backups of etcd, and were skipped: {list_some(names[len(rows) :])}"
     return Overview(
         repositories=tuple(repositories),
@@ -118,7 +119,7 @@ def _build_overview(
     )
 
 
-def _build_row(name: str, found: dict[str, Any], *, strict: bool) -> CheckedRepository:
+def _build_row(name: str, found: CheckedRow, *, strict: bool) -> CheckedRepository:
     if (error := found.get("error")) is not None:
         failure = Problem(id="check-failed", severity="failure", message=str(describe_failure("check", error)))
         return CheckedRepository(name=name, path=found["path"], problems=(failure,), _error=error)

@@ -6,6 +6,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output import html
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.paths import clean_repository_path, resolve_path
+from dcos_etcd._base.settings import SETTINGS
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     ProgressArgument,
@@ -19,7 +20,6 @@ from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.results import issue_problems
-from dcos_etcd._calls.settings import SETTINGS
 from dcos_etcd._calls.tasks import StartableTask, hide_frames, make_blocking, run_quietly, run_raw
 from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.models import Alarm, Lease, Member, Role, Salvage, User

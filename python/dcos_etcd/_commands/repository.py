@@ -3,23 +3,23 @@
 import inspect
 import os
 from collections.abc import Callable, Iterable
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Concatenate, Final, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.settings import Settings, find_settings
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     ProgressArgument,
     StrPath,
     check_text,
     core_path,
-    list_identities,
+    list_includes,
     read_identities,
 )
 from dcos_etcd._calls.defaults import read_access
 from dcos_etcd._calls.results import issue_problems
-from dcos_etcd._calls.settings import Settings, find_settings
 from dcos_etcd._calls.tasks import (
     StartableTask,
     hide_frames,
@@ -41,7 +41,6 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
-lazy from dcos_etcd._calls.env_file import read_env_files
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
@@ -76,11 +75,11 @@ class RepositoryPath:
                 the recipients, the included files, the private key, and the `ETCDCTL_` settings of the cluster.
             identity: The file with the private key, or a list of such files.
         """
-        files = list_identities(env_file)
-        settings = read_env_files(files, "env_file") if files else find_settings(path) or Settings()
+        files = list_includes(env_file or ())  # absolute, because the working directory can change
+        settings = Settings.load(files) if files else find_settings(path) or Settings()
         if files and settings.doubts:
             issue_problems(make_problems("setting-doubtful", settings.doubts))
-        self._settings = settings._replace(identity=tuple(list_identities(identity)) or settings.identity)
+        self._settings = settings._replace(identity=tuple(list_includes(identity or ())) or settings.identity)
         if path is None and (path := settings.read_repository()) is None:
             raise InvalidArgumentError("Repository() needs a path, or an env_file that sets REPOSITORY")
         self.path: Final = clean_repository_path(path)
@@ -91,10 +90,6 @@ class RepositoryPath:
         """The `ETCDCTL_` settings of `env_file` as arguments, as in `dcos_etcd.diagnose(**repository.access)`."""
         self._settings.check()
         return cast("Access", read_access(self._settings))
-
-    def __reduce__(self) -> tuple[Callable[..., object], tuple[str]]:
-        """A pickle names the files, and has none of their secrets."""
-        return partial(type(self), env_file=self._settings.files, identity=self._settings.identity), (self.path,)
 
     def __fspath__(self) -> str:
         """Return `path`, so that each function that takes a path takes the repository."""

@@ -14,8 +14,8 @@ from typing import NoReturn
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.commands import USER_FLAGS
 from dcos_etcd._base.output.options import naming_flags
+from dcos_etcd._base.settings import SETTINGS
 from dcos_etcd._calls.log import reporting_notices
-from dcos_etcd._calls.settings import SETTINGS
 from dcos_etcd.cli._output import (
     BROKEN_PIPE,
     FAILED,

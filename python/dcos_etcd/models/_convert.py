@@ -8,7 +8,7 @@ from pathlib import Path, PosixPath
 from types import UnionType
 from typing import TYPE_CHECKING, Any, Union, get_args, get_origin, get_type_hints
 
-from dcos_etcd._calls.settings import SETTINGS
+from dcos_etcd._base.settings import SETTINGS
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
@@ -51,7 +51,14 @@ def _union_converter(usual: Any, other: Any) -> Callable[[Any], Any]:  # noqa: A
     return lambda value: to_other(value) if isinstance(value, dict) and value.keys() == names else to_usual(value)
 
 
-class UrlPath(PosixPath):
+class LocalPath(PosixPath):
+    """A path that can hold the settings of its repository, also in a copy or a pickle."""
+
+    def __reduce__(self) -> tuple[type, tuple[str], dict[str, Any]]:
+        return type(self), (str(self),), vars(self)
+
+
+class UrlPath(LocalPath):
     """Path of a file in an object store. Its text is a URL such as `s3://bucket/name`."""
 
     def __str__(self) -> str:
@@ -59,10 +66,6 @@ class UrlPath(PosixPath):
         return super().__str__().replace(":/", "://", 1)
 
     __fspath__ = __str__
-
-
-class LocalPath(PosixPath):
-    """A path that can have attributes."""
 
 
 def _to_path(path_or_url: str | Path) -> Path:

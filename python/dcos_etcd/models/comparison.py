@@ -1,10 +1,12 @@
 """The result of `compare`: the differences between two snapshots or clusters, A and B."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 lazy from matplotlib.axes import Axes
 
+from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,
@@ -17,7 +19,6 @@ from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd.kubernetes._values import format_cells
-lazy from dcos_etcd.models._growth_plot import plot_growth
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `difference_cells`."""
@@ -26,6 +27,7 @@ _MAX_SUMS = 10
 """The number of printed sums. So many differences need none."""
 
 State: TypeAlias = Member | Lease | User | Role | Alarm | str | bool
+_MAX_BARS = 12
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -145,7 +147,8 @@ class Comparison(WithProblems, TabularReport):
         prefixes: The prefixes of the compared keys. Empty if all keys were compared.
         ignore_rewritten: True if rewritten keys were counted as `same`.
         growth: The sums of all different keys by prefix, the largest change first. The prefixes are as short as
-            possible, but one with nearly all of the change is divided, into at most four parts.
+            possible, but one with nearly all of the change is divided, into at most four parts. Old versions are not
+            counted: `Snapshot.stats` shows those.
     """
 
     revision_a: int
@@ -234,3 +237,23 @@ def _format_state(state: State | None) -> str | None:
     if state is None:
         return None
     return dump_json({"ttl": state.ttl} if isinstance(state, Lease) else state)
+
+
+def plot_growth(groups: Sequence[Growth], ax: Axes | None) -> Axes:
+    """Draw a bar for each of the largest changes, and one for all others. Its colour shows the direction."""
+    bars = [(charts.format_label(one._name()), [one]) for one in groups[:_MAX_BARS]]
+    if others := list(groups[_MAX_BARS:]):
+        bars.append((f"{len(others)} others", others))
+    sizes = [sum(one.size_change for one in part) for _, part in bars]
+    keys = [sum(one.added - one.removed for one in part) for _, part in bars]
+    axes = charts.ensure_axes(ax, max(len(bars), 1), "comparison.plot()")
+    for label, color, sign in (("larger in B", charts.HISTORY_COLOR, 1), ("smaller in B", charts.LIVE_COLOR, -1)):
+        axes.barh(range(len(bars)), [max(0, sign * size) for size in sizes], color=color, label=label)
+    notes = (
+        f" {'-' if size < 0 else '+'}{format_size(abs(size))}, {count:+,} keys"
+        for size, count in zip(sizes, keys, strict=True)
+    )
+    charts.label_bars(axes, [name for name, _ in bars], list(notes), list(map(abs, sizes)))
+    axes.set_title("Change of keys and values from A to B")
+    charts.add_legend(axes)
+    return axes

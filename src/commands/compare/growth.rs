@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use super::{KeyChangeKind, KeyDifference};
-use crate::kubernetes::{ObjectKey, is_usual_root};
 use crate::snapshot::read::VersionDigest;
 
 /// The number of parts in the longest prefix.
@@ -14,6 +13,9 @@ const MAX_DEPTH: usize = 4;
 const MAX_GROUPS: usize = 10_000;
 /// A prefix with this percentage of the change is divided.
 const NEARLY_ALL: u64 = 95;
+
+/// Returns the prefix that a key shares with all objects of its kind, and the name of that kind.
+pub type FindKind = fn(&[u8]) -> Option<(&[u8], String)>;
 
 /// The differences of the keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,11 +53,12 @@ impl Growth {
 pub(super) struct Tally {
     groups: BTreeMap<Vec<u8>, Growth>,
     depth: usize,
+    find_kind: FindKind,
 }
 
 impl Tally {
-    pub(super) fn new() -> Self {
-        Self { groups: BTreeMap::new(), depth: MAX_DEPTH }
+    pub(super) fn new(find_kind: FindKind) -> Self {
+        Self { groups: BTreeMap::new(), depth: MAX_DEPTH, find_kind }
     }
 
     pub(super) fn add(&mut self, difference: &KeyDifference) {
@@ -68,14 +71,11 @@ impl Tally {
             size_change: size(difference.b) - size(difference.a),
             ..Growth::default()
         };
-        let object = ObjectKey::parse(key).filter(|object| self.depth > 0 && is_usual_root(object.root));
-        let own_len = |object: ObjectKey<'_>| object.name.len() + object.namespace.map_or(0, |name| name.len() + 1);
-        let prefix = object.and_then(|object| key.get(..key.len().checked_sub(own_len(object))?));
+        let (prefix, kind) = (self.find_kind)(key).filter(|_| self.depth > 0).unzip();
         let prefix = prefix.unwrap_or_else(|| cut(key, self.depth));
         if let Some(group) = self.groups.get_mut(prefix) {
             return group.add(&one);
         }
-        let kind = object.map(|object| object.full_resource());
         self.groups.insert(prefix.to_vec(), Growth { prefix: prefix.to_vec(), kind, ..one });
         while self.groups.len() > MAX_GROUPS {
             self.depth -= 1;

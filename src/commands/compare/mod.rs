@@ -5,7 +5,7 @@ mod keys;
 
 use std::sync::Arc;
 
-pub use growth::Growth;
+pub use growth::{FindKind, Growth};
 pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
 
 use super::open::{Input, Opened, read_metadata};
@@ -49,6 +49,8 @@ pub struct CompareOptions {
     pub ignore_rewritten: bool,
     /// Maximum number of differences that are passed on. The others are only counted.
     pub max_differences: usize,
+    /// Groups the objects of Kubernetes in [`Comparison::growth`].
+    pub find_kind: FindKind,
 }
 
 /// Summary of a comparison.
@@ -109,7 +111,7 @@ pub async fn compare(
     }
     warnings.extend(options.accepted.check(risks)?);
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(ranges);
-    let (mut remaining, mut tally) = (options.max_differences, growth::Tally::new());
+    let (mut remaining, mut tally) = (options.max_differences, growth::Tally::new(options.find_kind));
     let walk = async {
         while let Some(mut batch) = comparer.next_differences(progress).await? {
             batch.retain(|difference| !options.ignore_rewritten || difference.change != KeyChangeKind::Rewritten);

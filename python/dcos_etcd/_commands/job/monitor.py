@@ -10,6 +10,7 @@ from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls import log
+from dcos_etcd._calls.results import log_problem
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError
@@ -20,7 +21,7 @@ from dcos_etcd._commands.job.state import JobState, Result
 from dcos_etcd._commands.metrics import format_metrics, write_textfile
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import FailedStep
+from dcos_etcd.models import FailedStep, JobReport
 lazy from dcos_etcd._commands.job.server import listen
 
 # The pauses between two looks at the state, between two writes of the textfile, and between two requests to the store.
@@ -137,7 +138,8 @@ class Monitor:
     def _look(self) -> None:
         overdue = {failure.step: failure for failure in self._state.list_overdue()}
         for step in overdue.keys() - self._overdue:
-            log.warning("job", f"error: {overdue[step]} [{step}-failed]")
+            [problem] = JobReport(failed_steps=(overdue[step],)).all_problems
+            log_problem("job", problem, is_error=True)
         for step in self._overdue - overdue.keys():
             log.info("job", f"{step}-failed has ended")
             self.on_return()

@@ -9,8 +9,8 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
+from dcos_etcd._base.settings import carry_settings
 from dcos_etcd._calls.arguments import StrPath
-from dcos_etcd._calls.settings import carry_settings
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask, Task
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError

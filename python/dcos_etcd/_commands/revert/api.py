@@ -15,6 +15,7 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._base.paths import expand_path
+from dcos_etcd._base.settings import carry_settings
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     ClusterAccess,
@@ -40,7 +41,6 @@ from dcos_etcd._calls.options import Connection, Containers
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.risks import check_risks, find_risks, read_accepted
-from dcos_etcd._calls.settings import carry_settings
 from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._calls.waiting import CALLER, Caller
 from dcos_etcd._commands.log.request import to_time

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from dcos_etcd._base.quoting import NAME
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
-from dcos_etcd._machine.discovery.quoting import NAME
 
 _EXPANSION = rf"\$\([^()]*\)|`[^`]*`|\$\{{[^{{}}]*\}}|\$(?:{NAME}(?![A-Za-z0-9_])|[@*0-9])"
 _PIECE = rf"""'[^']*'|"(?:{_EXPANSION}|\\.|[^"\\$`]|\$(?![({{\w@*]))*"|{_EXPANSION}|\\.|[^ \t\n"'\\$`;&|<>()]"""

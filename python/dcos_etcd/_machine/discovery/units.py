@@ -6,7 +6,7 @@ import posixpath
 import re
 from dataclasses import dataclass, field, replace
 
-from dcos_etcd._machine.discovery import quoting
+from dcos_etcd._base import quoting
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.system import systemctl
 from dcos_etcd.exceptions import DiscoveryError

@@ -5,8 +5,8 @@ import re
 from dataclasses import replace
 from itertools import dropwhile
 
+from dcos_etcd._base.quoting import parse_assignments
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
-from dcos_etcd._machine.discovery.quoting import parse_assignments
 from dcos_etcd._machine.discovery.shell import read_script
 lazy from dcos_etcd._machine.discovery.machine import Machine
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import cache, partial
 
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.variables import REPOSITORY, refuse, replace_store
 from dcos_etcd._calls.risks import read_accepted
-from dcos_etcd._calls.variables import REPOSITORY, refuse, replace_store
 from dcos_etcd._commands.copy import CopyJob, DrillSettings
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._memory import tune_malloc

@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 from dcos_etcd._base.output.formats import escape_line
+from dcos_etcd._base.variables import REPOSITORY
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._calls.keywords import list_options
 from dcos_etcd._calls.options import Containers
-from dcos_etcd._calls.variables import REPOSITORY
 from dcos_etcd._cluster.defrag.api import TIMEOUT, defrag_task, describe
 from dcos_etcd._cluster.defrag.plan import Request
 from dcos_etcd._commands.route import Route

@@ -3,8 +3,8 @@
 import argparse
 import os
 
-from dcos_etcd._calls.settings import SETTINGS
-from dcos_etcd._calls.variables import IDENTITY, INCLUDE, RECIPIENTS, REPOSITORY, find_meant
+from dcos_etcd._base.settings import SETTINGS
+from dcos_etcd._base.variables import IDENTITY, INCLUDE, RECIPIENTS, REPOSITORY, find_meant
 from dcos_etcd.cli._output import UsageError, as_usage_error, print_warning
 from dcos_etcd.cli._parsing.paths import review_path
 

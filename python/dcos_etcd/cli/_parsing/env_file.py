@@ -7,10 +7,9 @@ from collections.abc import Generator, Mapping, Sequence
 from contextlib import contextmanager
 
 from dcos_etcd import _core
-from dcos_etcd._calls.settings import SETTINGS, Settings, using_settings
-from dcos_etcd._calls.variables import is_store_variable
+from dcos_etcd._base.settings import SETTINGS, Settings, using_settings
+from dcos_etcd._base.variables import is_store_variable
 from dcos_etcd.cli._output import as_usage_error, print_warning
-lazy from dcos_etcd._calls import env_file
 
 FROM_FILES: dict[str, str | None] = {}
 """The variables that the files of the current command have set. `None` removes a variable."""
@@ -39,7 +38,7 @@ def load_env_files(paths: Sequence[str]) -> Generator[None]:
 def read_env_files(paths: Sequence[str], flag: str = "--env-file") -> Settings:
     """Return the settings of the files, and print the warnings about them."""
     with as_usage_error():
-        settings = env_file.read_env_files(paths, flag) if paths else Settings()
+        settings = Settings.load(paths, flag)
     for doubt in settings.doubts:
         print_warning("setting-doubtful", doubt)
     return settings

@@ -9,9 +9,9 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from dcos_etcd import _core
+from dcos_etcd._base import quoting
 from dcos_etcd._base.paths import check_quotes, clean_local_path
-from dcos_etcd._calls.settings import Fault, Settings
-from dcos_etcd._calls.variables import (
+from dcos_etcd._base.variables import (
     IDENTITY,
     INCLUDE,
     OWN_VARIABLES,
@@ -19,13 +19,18 @@ from dcos_etcd._calls.variables import (
     RECIPIENTS,
     RECIPIENTS_FILE,
     REPOSITORY,
+    Fault,
     find_meant,
     refuse,
 )
-from dcos_etcd._machine.discovery import quoting
 
 _MAX_SIZE = 64 << 10
 _TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_TOKEN")
+_ENDPOINTS = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT")
+_ONE_SETTING = (_ENDPOINTS, (RECIPIENTS, RECIPIENTS_FILE))
+"""If a file has one of these names, the others in the environment would beat it or add to it, so they are removed."""
+
+_OF_S3 = (*_ENDPOINTS, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_PROFILE")
 _SHORT_NAME = "REPOSITORY"
 """`deploy/backup-etcd.env` uses it for the variable `REPOSITORY`."""
 
@@ -33,8 +38,8 @@ _OF_ETCDCTL = tuple(f"ETCDCTL_{name}" for name in ("ENDPOINTS", "CACERT", "CERT"
 _HAS_PATH = re.compile(rf"{REPOSITORY}|{INCLUDE}|{IDENTITY}|ETCDCTL_(CACERT|CERT|KEY)|TMPDIR|\w+_(FILE|DIR|BUNDLE)")
 
 
-def read_env_files(paths: Sequence[str], source: str) -> Settings:
-    """Return the settings of the files. A later file wins. `source` is their flag or their argument."""
+def read_env_files(paths: Sequence[str], source: str) -> tuple[dict[str, str | None], list[Fault], list[str]]:
+    """Return the variables, the faults and the warnings. A later file wins. `source` is the flag or the argument."""
     variables: dict[str, str | None] = {}
     faults: list[Fault] = []
     doubts: list[str] = []
@@ -51,7 +56,10 @@ def read_env_files(paths: Sequence[str], source: str) -> Settings:
         variables |= file.variables
         faults += file.faults
         doubts += file.doubts
-    return Settings(files=tuple(paths), variables=variables, faults=tuple(faults), doubts=tuple(doubts))
+    for names in _ONE_SETTING:
+        if any(map(variables.get, names)):
+            variables = dict.fromkeys(names) | variables
+    return variables, faults, doubts
 
 
 class _File:
@@ -97,6 +105,10 @@ class _File:
         if word.startswith(("ETCDCTL_", "ETCD_ENDPOINT")):
             # Installers also set the names that etcdctl had for version 2, beside the right ones.
             return next((one for one in get_close_matches(word, _OF_ETCDCTL, 1, 0.87) if one not in self._names), None)
+        if word.startswith("AWS_"):
+            # The names of other services differ by more than a slip does.
+            slips = (one for one in get_close_matches(word, _OF_S3, 1, 0.9) if abs(len(one) - len(word)) <= 1)
+            return next((one for one in slips if one not in self._names and "_URL_" not in word), None)
         short = re.sub(r"^(DCOS_?)?(ETCD_)?", "", word)
         close = get_close_matches(short, [one.removeprefix(PREFIX) for one in (REPOSITORY, INCLUDE, IDENTITY)], 1, 0.85)
         return PREFIX + close[0] if close else None

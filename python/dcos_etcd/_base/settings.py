@@ -6,22 +6,15 @@ line exports the variables of its files instead, because `ssh` and `kubectl` nee
 
 import os
 import re
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from dcos_etcd._base.paths import check_quotes, clean_repository_path, expand_path
-from dcos_etcd._calls.variables import INCLUDE, REPOSITORY, is_store_variable, refuse, replace_store
-from dcos_etcd.exceptions import InvalidArgumentError
-
-
-class Fault(NamedTuple):
-    """A line of a file that would lose or falsify a setting. `variable` is the one that it is meant to set."""
-
-    variable: str
-    message: str
-    hint: str
+from dcos_etcd._base.errors import InvalidArgumentError
+from dcos_etcd._base.variables import INCLUDE, REPOSITORY, Fault, is_store_variable, refuse, replace_store
+lazy from dcos_etcd._base import env_file
+lazy from dcos_etcd._base.paths import check_quotes, clean_repository_path, expand_path
 
 
 class Settings(NamedTuple):
@@ -40,6 +33,16 @@ class Settings(NamedTuple):
     faults: tuple[Fault, ...] = ()
     doubts: tuple[str, ...] = ()
     identity: tuple[str, ...] = ()
+
+    @classmethod
+    def load(cls, files: Sequence[str], source: str = "env_file", identity: Sequence[str] = ()) -> Settings:
+        """Read settings files. `source` is their flag or their argument."""
+        variables, faults, doubts = env_file.read_env_files(files, source) if files else ({}, [], [])
+        return cls(tuple(files), variables, tuple(faults), tuple(doubts), tuple(identity))
+
+    def __reduce__(self) -> tuple[Callable[..., Settings], tuple[Any, ...]]:
+        """A pickle or a copy names the files, and has none of their secrets."""
+        return _load_again, (self.files, self.identity)
 
     def __repr__(self) -> str:
         return f"<Settings of {list(self.files)}>"
@@ -109,8 +112,16 @@ class Settings(NamedTuple):
         return held
 
 
+def _load_again(files: Sequence[str], identity: Sequence[str]) -> Settings:
+    """A stored report can still be read without its files. A call with it fails, and asks no other store."""
+    try:
+        return Settings.load(files, identity=identity)
+    except InvalidArgumentError as error:
+        return Settings(tuple(files), faults=(Fault("AWS_ENDPOINT_URL", error.message, "create the Repository again"),))
+
+
 class HeldPath(str):  # noqa: SLOT000 - it has an attribute
-    """A path or URL with its settings. A copy or a pickle of it is plain text, so that no secret is stored."""
+    """A path or URL with its settings."""
 
     _settings: Settings
 
@@ -118,9 +129,6 @@ class HeldPath(str):  # noqa: SLOT000 - it has an attribute
     def _store_variables(self) -> dict[str, str] | None:
         """The core reads this attribute of a path."""
         return self._settings.store_variables
-
-    def __reduce__(self) -> tuple[type[str], tuple[str]]:
-        return str, (str(self),)
 
 
 SETTINGS = ContextVar("SETTINGS", default=Settings())  # noqa: B039 - it is never changed

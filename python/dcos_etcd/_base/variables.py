@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Mapping
+from typing import NamedTuple
 
-from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd._base.errors import InvalidArgumentError
 
 PREFIX = "DCOS_ETCD_"
 REPOSITORY = f"{PREFIX}REPOSITORY"
@@ -31,6 +32,14 @@ _STORE_PREFIXES = (
     "STORAGE_EMULATOR_",
 )
 _OF_THE_MACHINE = ("AWS_CA_BUNDLE", "AWS_EC2_METADATA_", "AZURE_MSI_ENDPOINT")
+
+
+class Fault(NamedTuple):
+    """A line of a file that would lose or falsify a setting. `variable` is the one that it is meant to set."""
+
+    variable: str
+    message: str
+    hint: str
 
 
 def find_meant(name: str, value: str) -> str | None:
