@@ -1,7 +1,6 @@
 """Checks the arguments that several functions share, and converts them for the Rust core."""
 
 import math
-import numbers
 import operator
 import os
 import re
@@ -9,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self, TypeAlias, TypeGuard, cast
+lazy import numbers
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags

@@ -3,14 +3,14 @@
 `True` shows the progress as one line of text in a terminal or a notebook. A function is called with `Progress` objects.
 """
 
-import inspect
 import os
-import shutil
 import sys
 from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import Any, Literal
+lazy import inspect
+lazy import shutil
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_size

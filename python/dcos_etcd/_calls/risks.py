@@ -1,9 +1,9 @@
 """The argument `accept`, and the way from Python to the core's rules for risks."""
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Final
+lazy import json
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either, option

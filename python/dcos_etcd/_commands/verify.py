@@ -13,11 +13,11 @@ from dcos_etcd._calls.arguments import (
     read_identities,
 )
 from dcos_etcd._calls.results import issue_problems
-from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking
 from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._calls.steps import Runner, Steps
 lazy from dcos_etcd._commands.drill.damage import mark_bad
 
 if TYPE_CHECKING:

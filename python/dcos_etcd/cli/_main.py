@@ -39,12 +39,12 @@ from dcos_etcd.cli._output import (
 from dcos_etcd.cli._parsing.connection import read_user_flags
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import find_env_files, guess_spec, parse_command_line
-from dcos_etcd.cli._ping import ping_usage_error
 from dcos_etcd.cli._question import DeclinedError, choose_answer
-from dcos_etcd.cli._risks import report_risks
 from dcos_etcd.exceptions import RiskError
 lazy from dcos_etcd.cli._json import asks_for_json
 lazy from dcos_etcd.cli._log import print_log
+lazy from dcos_etcd.cli._ping import ping_usage_error
+lazy from dcos_etcd.cli._risks import report_risks
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -1,13 +1,13 @@
 """Formats single values for people and for JSON: text without control characters, keys, sizes and models."""
 
-import base64
 import dataclasses
-import json
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, cast
+lazy import base64
+lazy import json
 
 from dcos_etcd import _core
 

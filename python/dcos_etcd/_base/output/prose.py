@@ -6,6 +6,7 @@ its commands are recognized by how all messages write them: in quotes, or as the
 """
 
 import re
+import textwrap
 from collections.abc import Iterator
 
 from dcos_etcd._base.output.printable import ShellLine
@@ -35,6 +36,12 @@ _ADVISED_COMMAND = re.compile(
 )
 # A command that a sentence only mentions, as in "see 'dcos-etcdctl list'", stays in the sentence as one word.
 _SPACED_WORD = re.compile(rf" *(?:\(?'{_COMMAND}'[^ ]*|[^ ]+)")
+
+
+class LineBreaker(textwrap.TextWrapper):
+    """Wraps text at spaces, and also after the commas in a list of URLs such as `http://a:2379,http://b:2379`."""
+
+    wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
 
 
 def split_commands(message: str) -> Iterator[str]:

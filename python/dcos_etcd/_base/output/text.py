@@ -2,7 +2,6 @@
 
 import os
 import re
-import textwrap
 from collections.abc import Iterable, Sequence
 
 from dcos_etcd._base.output.formats import escape_line
@@ -15,7 +14,7 @@ from dcos_etcd._base.output.printable import (
     ReportTable,
     ShellLine,
 )
-from dcos_etcd._base.output.prose import COMMAND_INDENT, wrap_prose
+lazy from dcos_etcd._base.output.prose import COMMAND_INDENT, LineBreaker, wrap_prose
 
 _COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critical": 31}
 # The minimum width of the last column of a table. On a narrower terminal, each table row is printed as a list.
@@ -24,12 +23,6 @@ _MAX_UNBROKEN_WORD_LENGTH = 64
 _MOVED_CELL_INDENT = "  "
 # A URL, or a path that may follow the name of its host.
 _LOCATION = re.compile(r"(^\W*|:)/")
-
-
-class _LineBreaker(textwrap.TextWrapper):
-    """Wraps text at spaces, and also after the commas in a list of URLs such as `http://a:2379,http://b:2379`."""
-
-    wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
 
 
 def _can_break(word: str) -> bool:
@@ -142,5 +135,5 @@ def _wrap_line(
     start, rest = line[:continuation_indent], line[continuation_indent:]
     width = max(terminal_width - continuation_indent, _MIN_LAST_COLUMN_WIDTH)
     can_break_words = can_break_words or any(map(_can_break, rest.split()))
-    wrapper = _LineBreaker(width, break_long_words=can_break_words, break_on_hyphens=False)
+    wrapper = LineBreaker(width, break_long_words=can_break_words, break_on_hyphens=False)
     return start + f"\n{' ' * continuation_indent}".join(wrapper.wrap(rest))

@@ -4,9 +4,9 @@ import argparse
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from getpass import getpass
 from pathlib import Path
 from typing import Any
+lazy from getpass import getpass
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import UserFlags

@@ -2,12 +2,12 @@
 
 import argparse
 import os
-import textwrap
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
 from itertools import takewhile
 from typing import Any, NoReturn
+lazy import textwrap
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM

@@ -8,13 +8,14 @@ from functools import partial
 from typing import Any, Literal
 
 from dcos_etcd._base.output.commands import PROGRAM
-from dcos_etcd._calls import moments, quantities, times
+from dcos_etcd._calls import quantities
 from dcos_etcd._calls.arguments import PING_SCHEMES
 from dcos_etcd._calls.quantities import parse_bool
 from dcos_etcd.cli._output import UsageError, print_warning
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Tls
+lazy from dcos_etcd._calls import moments, times
 
 
 def _parse_value[T](parse: Callable[[str], T], text: str) -> T:
