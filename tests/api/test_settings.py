@@ -131,6 +131,7 @@ def test_a_callback_does_not_inherit_the_settings(pair, etcd_state, tmp_path):
 
 
 def test_an_argument_beats_the_file_which_beats_the_environment(etcd_state, tmp_path, monkeypatch):
+    etcd_state.put("/key", "value")
     keys = [key.write(tmp_path / f"{number}.key") for number, key in enumerate(KEYS)]
     monkeypatch.setenv("DCOS_ETCD_RECIPIENTS", KEYS[0].public)
     monkeypatch.setenv("DCOS_ETCD_IDENTITY", str(keys[0]))

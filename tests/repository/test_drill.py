@@ -316,7 +316,7 @@ def test_fails_for_a_revision_after_a_missing_file(
 
     failed = repository.drill(members=1, revision=revisions[2])
 
-    assert "verdict:  can't be restored: not all changes up to it were recorded" in str(failed)
+    assert "verdict:    can't be restored: not all changes up to it were recorded" in str(failed)
     assert repository.list().drills == (failed,)
 
 

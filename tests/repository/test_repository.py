@@ -357,7 +357,7 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     (tmp_path / "drills").touch()  # the repository can't be read
     assert check() == 1
     values = dict(re.findall(r"^dcos_etcd_repository_(\w+)\{.* (\d+)$", metrics.read_text(), re.MULTILINE))
-    assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms", "problem"], "1")
+    assert (list(values), values["alarms"]) == (["alarms", "problem"], "1")
 
 
 @each_store()

@@ -11,8 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
-lazy from matplotlib.axes import Axes
-
+from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.commands import PROGRAM, Command, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport

@@ -6,9 +6,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-lazy from matplotlib.axes import Axes
-
 from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
     escape_bytes,
     format_large_count,

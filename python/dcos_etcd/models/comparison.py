@@ -4,9 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
-lazy from matplotlib.axes import Axes
-
 from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,

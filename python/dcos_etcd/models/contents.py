@@ -4,9 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-lazy from matplotlib.axes import Axes
-
 from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
     escape_bytes,
     format_bytes,

@@ -5,9 +5,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
-lazy from matplotlib.axes import Axes
-
 from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import format_age, format_count, format_size, format_time
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import TabularReport

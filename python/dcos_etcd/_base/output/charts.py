@@ -1,11 +1,15 @@
 """The parts that all charts share: colors, axes and labels. matplotlib is imported at the first use."""
 
 from datetime import UTC, datetime
-
-lazy from matplotlib.axes import Axes
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.errors import MissingDependencyError
 from dcos_etcd._base.output.formats import format_size
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes as Axes  # noqa: PLC0414 - other modules take it from here
+else:
+    Axes = Any  # the signature of a method `plot` can be read without matplotlib
 
 # The chart colors are readable on light and dark backgrounds, and also for people with color blindness.
 LIVE_COLOR, HISTORY_COLOR, FREE_COLOR = "#4a90d9", "#e0913a", "#9aa5b1"
