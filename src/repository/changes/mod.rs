@@ -48,8 +48,9 @@ use self::compression::corrupt_error;
 pub use self::compression::{CompressedFile, MergedChangeFile};
 pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_name_revision};
+pub(super) use self::hashes::HASH_DIR;
 #[cfg(feature = "client")]
-pub(super) use self::hashes::{HASH_DIR, hash_name, parse_hash};
+pub(super) use self::hashes::{hash_name, parse_hash};
 pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
