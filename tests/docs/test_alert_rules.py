@@ -108,7 +108,7 @@ def test_prometheus_reads_the_metrics_of_any_path(tmp_path: Path) -> None:
     repository, metrics = tmp_path / 'a\x1b\t\n"\\ä\udcff', tmp_path / "etcd.prom"
     repository.mkdir()
 
-    assert run("check", repository, "--textfile", metrics).returncode == 1
+    assert run("check", repository, "--textfile", metrics, "--json").returncode == 1
 
     subprocess.run(["promtool", "check", "metrics"], input=metrics.read_bytes(), check=True)
     assert '/a\x1b\t\\n\\"\\\\ä\\\\udcff/"} 1\n' in metrics.read_text(encoding="utf-8")

@@ -234,6 +234,6 @@ def test_every_note_and_risk_is_listed() -> None:
 
 
 def test_every_metric_is_listed() -> None:
-    names = search_sources(r'\("(\w+)", "[A-Z].+?\.", ', ROOT / "python/dcos_etcd/_commands/metrics.py")
+    names = search_sources(r'"(\w+)": "[A-Z].+?\.",', ROOT / "python/dcos_etcd/_commands/metrics.py")
 
     assert sorted(read_values("Metrics", page="scripts.md")) == sorted(names)

@@ -18,7 +18,7 @@ lazy from jupyter_client.manager import KernelManager
 lazy from nbclient import NotebookClient
 lazy from traitlets.config import Config
 
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import cluster_flags
 from support.etcd.releases import NEWEST, find_etcd
 from support.needs import needs
@@ -177,8 +177,9 @@ def test_a_traceback_has_no_frame_of_the_package(kernel, call):
     assert [line for line in lines if line.startswith("File ")] == []
 
 
-def test_a_warning_appears_once_in_each_run_of_a_cell(kernel, archive, tmp_path):
-    (packed := tmp_path / "etcd.tar.gz.xz").write_bytes(lzma.compress(archive.read_bytes()))
+def test_a_warning_appears_once_in_each_run_of_a_cell(kernel, tmp_path):
+    make_snapshot(plain := tmp_path / "etcd.db", {"/key": "value"})
+    (packed := tmp_path / "etcd.db.xz").write_bytes(lzma.compress(plain.read_bytes()))
     cell = f"snapshot = dcos_etcd.open({str(packed)!r})\nsnapshot"
 
     for code in (cell, cell, "snapshot"):

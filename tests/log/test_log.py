@@ -143,8 +143,9 @@ def test_single_keys_json_table_and_plot(tmp_path):
     assert "/a/&lt;b&gt; deleted" in found._repr_html_()
     assert list(found.to_pandas()["deleted"]) == [0, 1]
     axes = found.plot(pytest.importorskip("matplotlib.figure").Figure().subplots())
-    assert [bar.get_height() for bar in axes.containers[2]] == [0, 0, -1]
-    assert (axes.get_ylabel(), axes.get_ylim()) == ("keys per revision\n(logarithmic scale)", (-10, 10))
+    assert [bar.get_height() for bar in axes.containers[2]] == [0, 0, 1]
+    assert {bar.get_y() for bar in axes.patches} == {0}
+    assert (axes.get_ylabel(), axes.get_ylim()) == ("keys per revision\n(logarithmic scale)", (0, 10))
 
 
 @pytest.mark.parametrize(

@@ -381,7 +381,7 @@ def test_the_report_names_the_chosen_etcd(tmp_path: Path) -> None:
 
     drilled = call_main("drill", path, "--members=1", DCOS_ETCD_BINARIES=str(release.etcd.parent))
 
-    assert f"etcd:     {release.version}" in drilled.stdout.splitlines()
+    assert ["etcd:", release.version] in map(str.split, drilled.stdout.splitlines())
 
 
 @needs("releases")
@@ -396,7 +396,7 @@ def test_warns_if_its_etcd_is_older_than_the_backup(release_line, warns, tmp_pat
     result = repository.drill(members=1)
 
     assert (result.ok, result.etcd_version) == (True, release.version)
-    assert f"etcd:     {release.version}" in str(result)
+    assert ["etcd:", release.version] in map(str.split, str(result).splitlines())
     assert any("'dcos-etcdctl install-etcd 3.6'" in warning for warning in result.warnings) == warns
     assert repository.list().drills == (result,)
 

@@ -31,7 +31,8 @@ def serve(tmp_path, monkeypatch):
         def edit():
             if len(backups) == len(texts):
                 raise KeyboardInterrupt
-            settings.write_text(f"REPOSITORY={tmp_path}/backups/\n{texts[len(backups)]}")
+            text = texts[len(backups)]
+            settings.write_text(text if "REPOSITORY=" in text else f"REPOSITORY={tmp_path}/backups/\n{text}")
 
         async def finish_round(*arguments):
             report = await finish(*arguments)
@@ -104,8 +105,9 @@ def test_a_recipients_file_on_the_command_line_still_counts_after_a_reload(serve
         "ETCDCTL_CACERT=/missing/ca.c",
         "REPOSITORY=s4://backups/",
         "DCOS_ETCD_RECIPIENTS_FILE=/missing/keys",
+        "DCOS_ETCD_INCLUDES=/etc/hosts",
     ],
-    ids=["recipient", "endpoint", "certificate", "repository", "recipients-file"],
+    ids=["recipient", "endpoint", "certificate", "repository", "recipients-file", "misspelt"],
 )
 def test_each_run_reports_a_bad_line_until_it_is_fixed(serve, single, tmp_path, monkeypatch, line):
     monkeypatch.chdir(tmp_path)
@@ -119,7 +121,7 @@ def test_each_run_reports_a_bad_line_until_it_is_fixed(serve, single, tmp_path, 
 
     monkeypatch.setattr(dcos_etcd._core, "confirm_backup", fail_once)
 
-    backups, _ = serve(good, *[f"{good}{line}\n"] * 3, good)
+    backups, _ = serve(good, *[f"{good.replace(RECIPIENT, '') if line == RECIPIENT[:50] else good}{line}\n"] * 3, good)
 
     assert serve.problems == [{"confirm-failed"}, *[{"settings-rejected"}] * 3, set()]
     assert [backup.encrypted for backup in backups] == [True] * 5

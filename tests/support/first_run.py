@@ -39,7 +39,7 @@ OUTCOMES = {
     "check": (0, "healthy\n"),
     "status": (0, "|        3 |          2 |"),
     "verify": (0, "verdict:       valid"),
-    "drill": (0, "verdict:  can be restored"),
+    "drill": (0, " can be restored"),
     "recover": (2, "--dry-run or --yes is needed"),
     "replace-member": (2, "--dry-run or --yes is needed"),
     "restore": (0, "restored default to default.etcd"),
