@@ -241,12 +241,13 @@ stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the 
 
 # Each benchmark is a program in benches/, and some need more than etcd. A `copy.py` would hide Python's module.
 NAME := bench
-BENCHMARKS := bench change_log compose control_plane copy event_loop find_change job memory object_store \
+BENCHMARKS := bench change_log compose control_plane copy distance event_loop find_change job memory object_store \
 	old_python overview recovery revert salvage upkeep wide
 NEEDS_change_log := target/stores
 NEEDS_compose := nodes target/docker $(TEST_IMAGE)
 NEEDS_control_plane := nodes target/kubernetes
 NEEDS_copy := target/stores
+NEEDS_distance := target/stores
 NEEDS_memory := large-database
 NEEDS_object_store := target/stores
 NEEDS_old_python := trial-bundle target/python36
