@@ -72,3 +72,6 @@ def far_away(url: str, round_trip: float, rate: float = math.inf) -> Generator[s
         loop.call_soon_threadsafe(server.close)
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
+        # The runner ends the connections that are still open, and closes the loop.
+        with asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.get_loop()
