@@ -4,7 +4,8 @@ import json
 import re
 import shutil
 import urllib.request
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from urllib.error import HTTPError
 from urllib.parse import urlencode
 
 import pytest
@@ -46,11 +47,13 @@ def run_prometheus(directory, target):
     )
 
     def query(text):
-        with (
-            suppress(OSError),
-            urllib.request.urlopen(f"http://{address}/api/v1/query?{urlencode({'query': text})}") as answer,
-        ):
-            return json.load(answer)["data"]["result"]
+        try:
+            with urllib.request.urlopen(f"http://{address}/api/v1/query?{urlencode({'query': text})}") as answer:
+                return json.load(answer)["data"]["result"]
+        except HTTPError as error:  # Prometheus is starting
+            error.close()
+        except OSError:
+            pass
         return None
 
     try:
