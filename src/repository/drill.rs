@@ -7,16 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::Repository;
 use super::catalog::{new_stamped_name, parse_stamped_name, serialize_rfc3339};
 use crate::base::error::{Error, Result};
-use crate::base::threads::share_work;
-use crate::storage::{Dir, ListedFile};
+use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
 
 /// Directory of the results of test restores.
 pub(super) const DRILL_DIR: &str = "drills";
 
 const EXTENSION: &str = ".json";
-
-/// Number of results that are read at the same time. An hourly drill leaves 720.
-const READERS: usize = 16;
 
 /// Minimum age of a result in seconds before it is deleted (30 days).
 const MIN_DELETED_RESULT_AGE: u64 = 30 * 24 * 60 * 60;
@@ -107,12 +103,10 @@ impl DrillFiles {
         }
         let unread = self.unread.get_or_insert_default();
         let (_, due) = unread.split_at(unread.partition_point(|(_, finished_at)| *finished_at < since));
-        let threads = if dir.location().as_local().is_some() { 1 } else { READERS };
-        let (mut found, failure) = share_work(due, threads, |file| Ok((file.clone(), read_result(dir, file)?)));
-        failure?;
+        let _ahead = Location::fetch_ahead(due.iter().map(|(name, _)| (dir.join(name), SMALL_FILE_LEN)));
+        let found = due.iter().map(|file| Ok((file.0.clone(), read_result(dir, file)?))).collect::<Result<Vec<_>>>()?;
         unread.truncate(unread.len() - found.len());
-        found.sort_by(|(a, _), (b, _)| b.cmp(a));
-        for file in found.into_iter().filter_map(|((name, _), result)| Some((name, result?))) {
+        for file in found.into_iter().rev().filter_map(|(name, result)| Some((name, result?))) {
             self.read.push_front(file);
         }
         Ok(self.read.iter().map(|(_, result)| result.clone()).collect())
@@ -167,7 +161,6 @@ impl DrillFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Location;
 
     #[test]
     fn deletes_old_results_except_last_ones() {

@@ -7,7 +7,7 @@
 use std::io;
 
 use super::catalog::{Catalog, parse_file_name};
-use super::changes::{ChangeFileName, ChangeLog, gardener};
+use super::changes::{ChangeFileName, ChangeLog, ListedChangeFile, RecordingStatus, gardener};
 use super::drill::DrillFiles;
 use super::foreign::{self, Contents, Found, TimeSource};
 use super::tail::Tail;
@@ -17,12 +17,9 @@ use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
 use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::threads::share_work;
+use crate::base::threads::is_cancelled;
 use crate::storage::encryption::Identities;
-use crate::storage::{Dir, ListedFile, Location};
-
-/// Number of files that are read from an object store at the same time.
-const PARALLEL_READS: usize = 8;
+use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
 
 /// Seconds for which a backup of ours shows that no other tool has taken over.
 const MAX_RECENT_AGE: u64 = 24 * 3600;
@@ -89,8 +86,7 @@ impl<'a> Survey<'a> {
         let status = repository.changes.read_status();
         let mut survey = Self::of_backups(repository, identities, now, progress)?;
         if !survey.has_changes {
-            survey.timeline.add_changes(repository.changes.list()?, status?);
-            survey.has_changes = true;
+            survey.use_changes(repository.changes.list()?, status?);
         }
         Ok(survey)
     }
@@ -216,7 +212,7 @@ impl<'a> Survey<'a> {
         self.timeline = Timeline::of_foreign(self.repository.location.clone(), found, self.timeline.now());
         if self.timeline.is_foreign() && !incrs.is_empty() {
             self.repository.changes = changes;
-            self.timeline.add_changes(incrs, None);
+            self.use_changes(incrs, None);
         }
         // Our change files never belong to the backups of another tool.
         self.has_changes = self.timeline.is_foreign();
@@ -320,10 +316,15 @@ impl<'a> Survey<'a> {
         if !self.has_changes {
             // Without the status, more plans have a warning, but they choose the same data.
             let status = self.repository.changes.read_status().ok().flatten();
-            self.timeline.add_changes(self.repository.changes.list()?, status);
-            self.has_changes = true;
+            self.use_changes(self.repository.changes.list()?, status);
         }
         Ok(())
+    }
+
+    fn use_changes(&mut self, files: Vec<ListedChangeFile>, status: Option<RecordingStatus>) {
+        self.repository.changes.note_sizes(&files);
+        self.timeline.add_changes(files, status);
+        self.has_changes = true;
     }
 
     /// Sets whether a change file is of no use if no private key fits it.
@@ -426,7 +427,8 @@ impl<'a> Survey<'a> {
         let backups: Vec<_> = self.timeline.positions().map(|backup| self.timeline.stored(backup)).collect();
         let reader =
             Reader { repository, identities, needs_keys, checks_hashes: self.checks_hashes, backups: &backups };
-        let (facts, failed) = reader.read_all(&files);
+        let mut facts = Vec::new();
+        let failed = reader.read_each(&files, &mut facts);
         // What was read is kept, so that a caller who goes on after the error knows as much as possible.
         self.timeline.learn(facts);
         failed.and(failure)
@@ -485,13 +487,34 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads files until the first failure.
-    fn read_all(&self, wants: &[Want]) -> (Vec<Fact>, Result<()>) {
-        let is_remote = |location: &Location| location.as_local().is_none();
-        let has_store = is_remote(&self.repository.location) || self.backups.iter().any(|it| is_remote(&it.location));
-        let threads = if has_store { wants.len().div_ceil(4).min(PARALLEL_READS) } else { 1 };
-        let (facts, failure) = share_work(wants, threads, |want| self.read(want));
-        (facts.into_iter().flatten().collect(), failure)
+    /// Adds the facts about files to `facts`, until the first failure.
+    fn read_each(&self, wants: &[Want], facts: &mut Vec<Fact>) -> Result<()> {
+        let _ahead = Location::fetch_ahead(wants.iter().flat_map(|want| self.locate(want)));
+        for want in wants {
+            if is_cancelled() {
+                return Err(Error::Interrupted);
+            }
+            facts.extend(self.read(want)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the files that [`Self::read`] reads.
+    fn locate(&self, want: &Want) -> Vec<(Location, u64)> {
+        let (changes, backup) = (&self.repository.changes, |position: &usize| self.backups.get(*position));
+        match want {
+            Want::Manifest(position) => {
+                Vec::from_iter(backup(position).and_then(|it| Some((it.manifest_location()?, SMALL_FILE_LEN))))
+            }
+            Want::Archive(position) => Vec::from_iter(backup(position).map(|it| (it.location.clone(), 1))),
+            Want::File(name) if !self.is_locked(name) => vec![changes.locate(name)],
+            Want::File(name) if self.checks_hashes => changes.locate_with_hash(name).into(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn is_locked(&self, name: &ChangeFileName) -> bool {
+        name.is_encrypted && self.identities.is_empty() && !self.needs_keys
     }
 
     fn read(&self, want: &Want) -> Result<Option<Fact>> {
@@ -528,7 +551,7 @@ impl Reader<'_> {
     }
 
     fn read_file(&self, name: &ChangeFileName) -> Result<FileState> {
-        if name.is_encrypted && self.identities.is_empty() && !self.needs_keys {
+        if self.is_locked(name) {
             return self.check_locked(name);
         }
         match self.repository.changes.try_read_file(name, self.identities) {

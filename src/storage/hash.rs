@@ -59,10 +59,7 @@ pub fn read_hashed(location: &Location, mut consume: impl FnMut(&[u8], u64) -> R
     match location.place() {
         Place::Local(path) => read_local(path, &mut add)?,
         #[cfg(feature = "client")]
-        Place::Remote(object) => {
-            let source = super::cloud::ObjectSource::open(object)?;
-            source.read_all(|chunk| add(chunk, bbolt::ReadAt::len(&source)))?;
-        }
+        Place::Remote(object) => object.stream(add)?,
     }
     Ok(hasher.finalize().to_string())
 }

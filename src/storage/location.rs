@@ -9,6 +9,9 @@ use super::cloud::{ObjectUrl, Remote};
 use crate::base::advice::shell_word;
 use crate::base::problem::{ProblemId, Problems};
 
+/// Number of bytes that are requested first of a file whose size is unknown. Most manifests and change files have fewer.
+pub const SMALL_FILE_LEN: u64 = 256 << 10;
+
 /// A local path, or a URL with the client of its object store. The file does not have to exist.
 ///
 /// Clones and all locations that are derived from one location share its client, and so its connections.
@@ -72,14 +75,17 @@ impl Location {
         self.as_remote().map_or_else(|| self.warnings(), Remote::take_warnings)
     }
 
-    /// Requests files in an object store that are about to be read in this order, for as long as the result is kept. A file
+    /// Requests files in an object store that are about to be read in this order, for as long as the result is kept.
+    ///
+    /// Each file comes with the number of bytes that will be read from its start, or else with [`SMALL_FILE_LEN`]. A file
     /// that is read twice must be listed twice.
     #[cfg_attr(not(feature = "client"), expect(unused_variables))]
-    pub fn fetch_ahead(files: &[Self]) -> impl Send + use<> {
+    pub fn fetch_ahead(files: impl IntoIterator<Item = (Self, u64)>) -> FetchedAhead {
         #[cfg(feature = "client")]
-        {
-            let objects = files.iter().filter_map(Self::as_remote);
-            objects.clone().next().filter(|_| files.len() > 1).and_then(|first| first.announce(objects))
+        let objects: Vec<_> = files.into_iter().filter_map(|(file, len)| Some((*file.remote?, len))).collect();
+        FetchedAhead {
+            #[cfg(feature = "client")]
+            _announcement: objects.get(1).and_then(|_| objects.first()?.0.announce(&objects)),
         }
     }
 
@@ -159,6 +165,12 @@ impl Location {
         }
         Place::Local(&self.text)
     }
+}
+
+/// The result of [`Location::fetch_ahead`]. Dropping it cancels the requests.
+pub struct FetchedAhead {
+    #[cfg(feature = "client")]
+    _announcement: Option<super::cloud::Announcement>,
 }
 
 /// The two kinds of a [`Location`].

@@ -24,7 +24,7 @@ pub mod spelling;
 mod tree;
 
 pub use dir::{Dir, FileSink, ListedFile};
-pub use location::Location;
+pub use location::{FetchedAhead, Location, SMALL_FILE_LEN};
 #[cfg(feature = "client")]
 pub use pending::PendingFile;
 pub use tree::{Level, Tree};

@@ -13,8 +13,8 @@ use crate::repository::marks::MarkKind;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Budget, Checked, Repository, Selection, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
-use crate::storage::Location;
 use crate::storage::encryption::Identities;
+use crate::storage::{Location, SMALL_FILE_LEN};
 
 /// Options of [`verify_stored`].
 #[derive(Debug, Clone, Default)]
@@ -80,7 +80,7 @@ pub fn verify_stored(
         report.failures.extend(timeline.lost_backup());
     }
     let (mut start, total) = (0, backups.iter().map(|backup| timeline.stored(*backup).size).sum());
-    let ahead = Location::fetch_ahead(&list_reads(timeline, &backups, identities));
+    let ahead = Location::fetch_ahead(list_reads(timeline, &backups, identities));
     for backup in backups {
         let size = survey.timeline().stored(backup).size;
         let part = Part { whole: progress, start, size, total, done: AtomicU64::new(start) };
@@ -109,11 +109,12 @@ pub fn verify_stored(
 }
 
 /// Returns the files that [`verify_backup`] opens for these backups, in order.
-fn list_reads(timeline: &Timeline, backups: &[usize], identities: &Identities) -> Vec<Location> {
+fn list_reads(timeline: &Timeline, backups: &[usize], identities: &Identities) -> Vec<(Location, u64)> {
     let reads = backups.iter().map(|backup| timeline.stored(*backup)).flat_map(|backup| {
+        let archive = (backup.location.clone(), backup.size);
         // Without a key, the archive is opened again for its hash.
-        let archives = repeat_n(backup.location.clone(), 1 + usize::from(backup.encrypted && identities.is_empty()));
-        backup.manifest_location().into_iter().chain(archives)
+        let archives = repeat_n(archive, 1 + usize::from(backup.encrypted && identities.is_empty()));
+        backup.manifest_location().map(|manifest| (manifest, SMALL_FILE_LEN)).into_iter().chain(archives)
     });
     reads.collect()
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::compression::corrupt_error;
 use super::{ChangeFileName, ChangeLog};
 use crate::base::error::{Error, Result};
+use crate::storage::{Location, SMALL_FILE_LEN};
 
 /// Directory of the hashes in a repository.
 pub(in crate::repository) const HASH_DIR: &str = "hashes";
@@ -42,6 +43,11 @@ impl ChangeLog {
         let text = serde_json::to_vec(&StoredHash::new(hash.to_string()));
         let text = text.map_err(|error| Error::io("describing", &self.path_of(name))(error.into()))?;
         self.hashes.create(&hash_name(name), &text)
+    }
+
+    /// Describes the files that [`Self::check_hash`] reads, for [`Location::fetch_ahead`].
+    pub(in crate::repository) fn locate_with_hash(&self, name: &ChangeFileName) -> [(Location, u64); 2] {
+        [(self.hashes.join(&hash_name(name)), SMALL_FILE_LEN), self.locate(name)]
     }
 
     /// Compares a change file with its stored hash. Returns false if there is no valid hash, or if the file is gone.

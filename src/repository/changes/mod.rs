@@ -28,7 +28,7 @@ mod hashes;
 mod nearby;
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -57,7 +57,7 @@ use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
 use crate::base::threads::{cancel_flag, set_cancel_flag};
 use crate::repository::log_rejection;
 use crate::storage::encryption::{DecryptedSource, Identities, MaybeEncrypted, Recipients};
-use crate::storage::{Dir, ListedFile, Location};
+use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
 
 /// Directory of the change files in a repository.
 pub(super) const CHANGES_DIR: &str = "changes";
@@ -120,18 +120,31 @@ pub struct ChangeLog {
     hashes: Dir,
     /// The paths of Gardener's files in `dir`.
     incr_paths: Arc<HashMap<ChangeFileId, String>>,
+    /// The sizes of the files with more than [`SMALL_FILE_LEN`] bytes, as far as they were listed.
+    large_files: Arc<BTreeMap<ChangeFileName, u64>>,
 }
 
 impl ChangeLog {
     /// Returns the change files of the repository at `repository`. Does not check that there are any.
     pub fn open(repository: &Location) -> Self {
         let [dir, hashes] = [CHANGES_DIR, hashes::HASH_DIR].map(|name| Dir::new(repository.join(name)));
-        Self { dir, hashes, incr_paths: Arc::default() }
+        Self { dir, hashes, incr_paths: Arc::default(), large_files: Arc::default() }
     }
 
     /// Lists all change files. Other files are ignored.
     pub fn list(&self) -> Result<Vec<ListedChangeFile>> {
         Ok(self.dir.list()?.iter().filter_map(ListedChangeFile::parse).collect())
+    }
+
+    /// Keeps the sizes from a listing, so that a large file too is fetched ahead with one request.
+    pub(super) fn note_sizes(&mut self, files: &[ListedChangeFile]) {
+        let large = files.iter().filter(|file| file.size > SMALL_FILE_LEN);
+        self.large_files = Arc::new(large.map(|file| (file.name, file.size)).collect());
+    }
+
+    /// Describes a change file for [`Location::fetch_ahead`].
+    pub(super) fn locate(&self, name: &ChangeFileName) -> (Location, u64) {
+        (self.dir.join(&self.stored_name(name)), self.large_files.get(name).copied().unwrap_or(SMALL_FILE_LEN))
     }
 
     /// Lists all change files, and links them by their names.
@@ -203,8 +216,7 @@ impl ChangeLog {
         visit: &mut dyn FnMut(&ChangeFileName, &CompressedFile) -> Result<()>,
     ) -> Result<()> {
         let Some(first_name) = names.first() else { return Ok(()) };
-        let _ahead =
-            Location::fetch_ahead(&Vec::from_iter(names.iter().map(|name| self.dir.join(&self.stored_name(name)))));
+        let _ahead = Location::fetch_ahead(names.iter().map(|name| self.locate(name)));
         thread::scope(|scope| {
             let (sender, files) = sync_channel(0);
             let cancel_flag = cancel_flag();

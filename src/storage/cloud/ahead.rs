@@ -1,9 +1,10 @@
-//! Requests the objects that a command is about to read, so that it does not wait for one round trip after the other.
+//! Sends reads before they are needed, so that a command does not wait for one round trip after the other.
 //!
-//! The command announces them in their order, and then reads them as usual. Each request is for the start of an object,
-//! which is all of most manifests and change files. So the memory is bounded, whatever the sizes are.
+//! [`ReadAhead`] serves the parts of one large object, and the many small objects that a command announces.
 
 use std::collections::VecDeque;
+use std::iter::{Peekable, successors};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
@@ -12,62 +13,116 @@ use object_store::ObjectMeta;
 use super::client::{ObjectClient, PendingRequest};
 use super::url::ObjectUrl;
 
-/// Number of bytes that the first request for an object asks for.
-pub(super) const START_LEN: u64 = 256 << 10;
+/// Maximum number of bytes that one read asks for.
+pub(super) const PART_LEN: u64 = 4 << 20;
 
-/// Number of requests that one announcement has under way. They need up to 12 MiB, and a connection each.
-const IN_FLIGHT: usize = 48;
+/// Maximum number of bytes that one [`ReadAhead`] has requested.
+const MAX_REQUESTED_LEN: u64 = 6 * PART_LEN;
 
-/// The start of an object, and its metadata.
-pub(super) type Start = PendingRequest<(Bytes, ObjectMeta)>;
-
-/// The objects of one announcement that were not read yet.
-struct Queue {
-    requested: VecDeque<(ObjectUrl, Start)>,
-    waiting: VecDeque<ObjectUrl>,
+/// What one read asks for. The range may reach beyond the end of the object.
+pub(super) struct Span {
+    pub(super) url: ObjectUrl,
+    pub(super) range: Range<u64>,
+    /// The object as an earlier read has seen it. The read fails if it was replaced since.
+    pub(super) seen: Option<Arc<ObjectMeta>>,
 }
 
-impl Queue {
+impl Span {
+    /// The first `len` bytes of an object.
+    pub(super) fn start(url: &ObjectUrl, len: u64) -> Self {
+        Self { url: url.clone(), range: 0..len.clamp(1, PART_LEN), seen: None }
+    }
+
+    fn len(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+}
+
+/// The answer to a read.
+pub(super) struct Part {
+    /// The bytes as they have arrived, which saves a copy.
+    pub(super) frames: Vec<Bytes>,
+    pub(super) object: Arc<ObjectMeta>,
+}
+
+impl Part {
+    pub(super) fn len(&self) -> u64 {
+        self.frames.iter().map(|frame| frame.len() as u64).sum()
+    }
+}
+
+/// Reads that are taken in their order. Dropping it cancels them.
+pub(super) struct ReadAhead {
+    requested: VecDeque<(Span, PendingRequest<Part>)>,
+    waiting: Peekable<Box<dyn Iterator<Item = Span> + Send>>,
+}
+
+impl ReadAhead {
+    fn new(spans: impl Iterator<Item = Span> + Send + 'static, client: &ObjectClient) -> Self {
+        let spans: Box<dyn Iterator<Item = Span> + Send> = Box::new(spans);
+        let mut ahead = Self { requested: VecDeque::new(), waiting: spans.peekable() };
+        ahead.fill(client);
+        ahead
+    }
+
+    /// Reads an object from `offset` to its end, in parts of [`PART_LEN`].
+    pub(super) fn of_rest(url: &ObjectUrl, object: &Arc<ObjectMeta>, offset: u64, client: &ObjectClient) -> Self {
+        let (url, object, size) = (url.clone(), Arc::clone(object), object.size);
+        let starts = successors(Some(offset), |start| start.checked_add(PART_LEN));
+        let spans = starts.take_while(move |start| *start < size).map(move |start| Span {
+            url: url.clone(),
+            range: start..size.min(start.saturating_add(PART_LEN)),
+            seen: Some(Arc::clone(&object)),
+        });
+        Self::new(spans, client)
+    }
+
     fn fill(&mut self, client: &ObjectClient) {
-        while self.requested.len() < IN_FLIGHT
-            && let Some(url) = self.waiting.pop_front()
+        let mut free = MAX_REQUESTED_LEN - self.requested.iter().map(|(span, _)| span.len()).sum::<u64>();
+        while self.requested.len() < client.max_reads()
+            && let Some(span) = self.waiting.next_if(|span| span.len() <= free)
         {
-            let request = client.start_range(&url, 0..START_LEN);
-            self.requested.push_back((url, request));
+            free -= span.len();
+            let request = client.start_span(&span);
+            self.requested.push_back((span, request));
         }
     }
 
-    /// The objects before `url` were skipped, so their requests are cancelled.
-    fn take(&mut self, url: &ObjectUrl, client: &ObjectClient) -> Option<Start> {
-        let position = self.requested.iter().position(|(announced, _)| announced == url)?;
-        let (_, request) = self.requested.drain(..=position).next_back()?;
+    /// Returns the next read.
+    pub(super) fn next(&mut self, client: &ObjectClient) -> Option<PendingRequest<Part>> {
+        let (_, request) = self.requested.pop_front()?;
         self.fill(client);
         Some(request)
     }
+
+    /// Returns the read of `url` if it is under way. The objects before it were skipped, so their reads are cancelled.
+    fn skip_to(&mut self, url: &ObjectUrl, client: &ObjectClient) -> Option<PendingRequest<Part>> {
+        let position = self.requested.iter().position(|(span, _)| span.url == *url)?;
+        self.requested.drain(..position);
+        self.next(client)
+    }
 }
 
-/// Keeps an announcement open. Dropping it cancels its requests, so that no later read gets an old answer.
-pub struct Announcement(#[expect(dead_code, reason = "the client has only a weak reference")] Arc<Mutex<Queue>>);
+/// Keeps an announcement open. Dropping it cancels its reads, so that no later read gets an old answer.
+pub struct Announcement(#[expect(dead_code, reason = "the client has only a weak reference")] Arc<Mutex<ReadAhead>>);
 
 /// The open announcements of one client.
 #[derive(Default)]
-pub(super) struct Announcements(Mutex<Vec<Weak<Mutex<Queue>>>>);
+pub(super) struct Announcements(Mutex<Vec<Weak<Mutex<ReadAhead>>>>);
 
 impl Announcements {
-    pub(super) fn add(&self, urls: VecDeque<ObjectUrl>, client: &ObjectClient) -> Announcement {
-        let mut queue = Queue { requested: VecDeque::new(), waiting: urls };
-        queue.fill(client);
-        let queue = Arc::new(Mutex::new(queue));
+    pub(super) fn add(&self, starts: Vec<Span>, client: &ObjectClient) -> Announcement {
+        let ahead = Arc::new(Mutex::new(ReadAhead::new(starts.into_iter(), client)));
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        open.retain(|queue| queue.strong_count() > 0);
-        open.push(Arc::downgrade(&queue));
-        Announcement(queue)
+        open.retain(|ahead| ahead.strong_count() > 0);
+        open.push(Arc::downgrade(&ahead));
+        Announcement(ahead)
     }
 
-    /// Returns the request for the start of an object, if it is under way. Each announced read is answered once.
-    pub(super) fn take(&self, url: &ObjectUrl, client: &ObjectClient) -> Option<Start> {
+    /// Returns the read of the start of an object, if it is under way. Each announced read is answered once.
+    pub(super) fn take(&self, url: &ObjectUrl, client: &ObjectClient) -> Option<PendingRequest<Part>> {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut queues = open.iter().filter_map(Weak::upgrade);
-        queues.find_map(|queue| queue.lock().unwrap_or_else(PoisonError::into_inner).take(url, client))
+        let mut all = open.iter().filter_map(Weak::upgrade);
+        all.find_map(|ahead| ahead.lock().unwrap_or_else(PoisonError::into_inner).skip_to(url, client))
     }
 }

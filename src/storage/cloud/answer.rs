@@ -42,6 +42,11 @@ impl Answer {
         self.split().0
     }
 
+    /// Returns whether the whole object has come in place of a range. Some stores do that for an empty object.
+    pub(super) fn ignores_range(&self) -> bool {
+        self.contains("non-partial response")
+    }
+
     /// Returns whether the answer has a body that no store would send, such as the page of a firewall.
     pub(super) fn is_foreign(&self) -> bool {
         self.code().is_empty() && !self.split().1.trim().is_empty()

@@ -1,9 +1,9 @@
 //! Sends the requests to an object store, and waits for the answers.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
+use std::iter::{from_fn, once};
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,14 +16,16 @@ use object_store::{
     Attribute, GetOptions, GetRange, GetResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload,
 };
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::AbortHandle;
 
 use super::access::{Bucket, connect};
-use super::ahead::{Announcement, Announcements, START_LEN, Start};
+use super::ahead::{Announcement, Announcements, Part, ReadAhead, Span};
 use super::answer::Answer;
 use super::blob::BlobRequest;
 use super::failure::{aborted, error_while, is_denial, listing_error, with_origin, wrong_length};
 use super::listing::is_usable;
+use super::outage::is_outage;
 use super::tags::Tags;
 use super::url::{ObjectService, ObjectUrl};
 use super::variables::Variables;
@@ -35,6 +37,13 @@ use crate::storage::{FileSink, ListedFile};
 
 /// Number of threads that send and receive data.
 const WORKER_THREADS: usize = 2;
+
+/// Numbers of reads that one [`ReadAhead`] has under way, in a client with and without a permit of [`WIDE_CLIENTS`].
+const WIDE_READS: usize = 64;
+const NARROW_READS: usize = 8;
+
+/// Each read needs a connection, and a process may usually open 1,024 files. A check of many repositories has 32 clients.
+static WIDE_CLIENTS: Semaphore = Semaphore::const_new(4);
 
 /// Time between two checks whether the work of the waiting thread was cancelled.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -71,6 +80,7 @@ struct Session {
     runtime: Option<Runtime>,
     bucket: Bucket,
     announcements: Announcements,
+    wide: Option<SemaphorePermit<'static>>,
 }
 
 impl Session {
@@ -83,7 +93,12 @@ impl Session {
             .enable_all()
             .build()
             .map_err(Error::io("connecting to", &url.to_path()))?;
-        Ok(Self { runtime: Some(runtime), bucket, announcements: Announcements::default() })
+        Ok(Self {
+            runtime: Some(runtime),
+            bucket,
+            announcements: Announcements::default(),
+            wide: WIDE_CLIENTS.try_acquire().ok(),
+        })
     }
 }
 
@@ -202,58 +217,57 @@ impl ObjectClient {
         self.start_request(request).wait()
     }
 
-    /// Reads a part of an object, and the metadata of the object.
-    pub(super) fn read_range(&self, url: &ObjectUrl, range: Range<u64>) -> object_store::Result<(Bytes, ObjectMeta)> {
-        let announced = if range == (0..START_LEN) { self.take_announced(url) } else { None };
-        announced.unwrap_or_else(|| self.start_range(url, range)).wait()
-    }
-
-    /// Starts the request of [`Self::read_range`].
-    pub(super) fn start_range(&self, url: &ObjectUrl, range: Range<u64>) -> Start {
-        let name = url.object_name();
-        let options = GetOptions { range: Some(GetRange::Bounded(range)), ..GetOptions::default() };
+    /// Starts a read. It fails unless all its bytes arrive, because missing bytes would look like damage.
+    pub(super) fn start_span(&self, Span { url, range, seen }: &Span) -> PendingRequest<Part> {
+        let (name, range, seen) = (url.object_name(), range.clone(), seen.clone());
+        let options = GetOptions {
+            range: Some(GetRange::Bounded(range.clone())),
+            if_match: seen.as_ref().and_then(|object| object.e_tag.clone()),
+            ..GetOptions::default()
+        };
         self.start_request(|store| async move {
             let answer = store.get_opts(&name, options).await?;
-            let metadata = answer.meta.clone();
-            Ok((receive_body(answer).await?, metadata))
+            let object = seen.unwrap_or_else(|| Arc::new(answer.meta.clone()));
+            let len = range.end.min(object.size).saturating_sub(range.start);
+            let part = Part { frames: answer.into_stream().try_collect().await?, object };
+            if part.len() == len { Ok(part) } else { Err(wrong_length()) }
         })
     }
 
-    /// Requests objects that are about to be read in this order.
-    pub(super) fn announce(&self, urls: VecDeque<ObjectUrl>) -> Option<Announcement> {
-        Some(self.session().ok()?.announcements.add(urls, self))
+    /// Reads at least the first `len` bytes of an object, or all of a shorter one.
+    pub(super) fn read_start(&self, url: &ObjectUrl, len: u64) -> object_store::Result<Part> {
+        let announced = self.take_announced(url).transpose()?;
+        let announced = announced.filter(|start| start.len() >= len.min(start.object.size));
+        announced.map_or_else(|| self.start_span(&Span::start(url, len)).wait(), Ok)
     }
 
-    fn take_announced(&self, url: &ObjectUrl) -> Option<Start> {
-        self.session().ok()?.announcements.take(url, self)
-    }
-
-    /// Starts to read a part of an object. If `e_tag` is given, the request fails if the object has another ETag.
-    pub(super) fn start_read(
+    /// Passes `start` and the rest of its object to `consume`, in pieces of any length.
+    pub(super) fn read_on(
         &self,
         url: &ObjectUrl,
-        range: Range<u64>,
-        e_tag: Option<String>,
-    ) -> PendingRequest<Bytes> {
-        let name = url.object_name();
-        let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
-        self.start_request(|store| async move { receive_body(store.get_opts(&name, options).await?).await })
+        start: Part,
+        mut consume: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut rest = ReadAhead::of_rest(url, &start.object, start.len(), self);
+        let parts = once(Ok(start)).chain(from_fn(|| rest.next(self).map(PendingRequest::wait)));
+        for part in parts {
+            part.map_err(error_while("reading", url))?.frames.iter().try_for_each(|frame| consume(frame))?;
+        }
+        Ok(())
     }
 
-    /// Does the same as [`Self::start_read`], and returns the frames as they have arrived, which saves a copy.
-    pub(super) fn start_frames(
-        &self,
-        url: &ObjectUrl,
-        range: Range<u64>,
-        e_tag: Option<String>,
-    ) -> PendingRequest<Vec<Bytes>> {
-        let (name, len) = (url.object_name(), range.end - range.start);
-        let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
-        self.start_request(|store| async move {
-            let frames: Vec<Bytes> = store.get_opts(&name, options).await?.into_stream().try_collect().await?;
-            let received: usize = frames.iter().map(Bytes::len).sum();
-            if received as u64 == len { Ok(frames) } else { Err(wrong_length()) }
-        })
+    /// Requests the starts of objects that are about to be read in this order.
+    pub(super) fn announce(&self, starts: Vec<Span>) -> Option<Announcement> {
+        Some(self.session().ok()?.announcements.add(starts, self))
+    }
+
+    fn take_announced(&self, url: &ObjectUrl) -> Option<object_store::Result<Part>> {
+        Some(self.session().ok()?.announcements.take(url, self)?.wait())
+    }
+
+    /// Returns the number of reads that one [`ReadAhead`] may have under way.
+    pub(super) fn max_reads(&self) -> usize {
+        if self.session().is_ok_and(|session| session.wide.is_some()) { WIDE_READS } else { NARROW_READS }
     }
 
     /// Runs the first read of an object. If the read is denied, and the object is not listed, the error is `NotFound`.
@@ -277,14 +291,21 @@ impl ObjectClient {
 
     /// Reads a whole object.
     pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
-        let read = || {
-            match self.take_announced(url).map(PendingRequest::wait) {
-                Some(Ok((start, metadata))) if start.len() as u64 == metadata.size => return Ok(start),
-                // After an outage, a second request would wait as long again.
-                Some(Err(error)) if Answer::of(&error).status().is_empty() => return Err(error),
-                // The object is larger or empty, or the answer to a plain request must name the cause.
-                _ => {}
+        match self.take_announced(url) {
+            Some(Ok(start)) if start.object.size <= max_len => {
+                let mut content = Vec::new();
+                self.read_on(url, start, |frame| {
+                    content.extend_from_slice(frame);
+                    Ok(())
+                })?;
+                return Ok(content);
             }
+            // A second request would wait as long again.
+            Some(Err(error)) if is_outage(&error) => return Err(error_while("reading", url)(error)),
+            // An empty object has no range, and only a plain request shows the cause of other errors.
+            _ => {}
+        }
+        let read = || {
             let name = url.object_name();
             self.run_request(|store| async move {
                 let answer = store.get(&name).await?;
@@ -322,7 +343,7 @@ impl ObjectClient {
             Err(error)
                 if matches!(Answer::of(&error).status(), "400 Bad Request" | "401 Unauthorized" | "403 Forbidden") =>
             {
-                self.read_or_missing(url, || self.read_range(url, 0..1)).map(|(_, metadata)| metadata)
+                self.read_or_missing(url, || self.read_start(url, 1)).map(|start| Arc::unwrap_or_clone(start.object))
             }
             found => found,
         };

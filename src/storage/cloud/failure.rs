@@ -201,7 +201,7 @@ fn explain(error: &object_store::Error, answer: &Answer, url: &ObjectUrl) -> (Ca
             OTHER,
             format!("the bucket {bucket} is at another address; set AWS_REGION to its region, and check {endpoint}"),
         ),
-        _ if answer.contains("non-partial response") => (
+        _ if answer.ignores_range() => (
             OTHER,
             format!(
                 "the server has ignored a request for a part of the object; check that {endpoint} is a store, and \

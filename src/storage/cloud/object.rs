@@ -1,32 +1,25 @@
 //! Reads any part of an object by range requests.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::mem;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bbolt::ReadAt;
 use bytes::Bytes;
+use object_store::ObjectMeta;
 
-use super::ahead::START_LEN;
-use super::client::{ObjectClient, PendingRequest};
+use super::ahead::{PART_LEN, Part, ReadAhead, Span};
+use super::client::PendingRequest;
 use super::failure::{aborted, error_while, to_io_error};
 use super::remote::Remote;
-use super::url::ObjectUrl;
 use crate::base::error::Result;
+use crate::storage::SMALL_FILE_LEN;
 
 /// Number of bytes at the start and at the end of an object that are kept in memory. The format of a snapshot file and
 /// the list of its blocks are read from there.
-const EDGE_LEN: u64 = START_LEN;
-
-/// Length of the parts that are read with one request.
-const PART_LEN: u64 = 4 << 20;
-
-/// Number of parts that are requested before they are needed.
-const PARTS_AHEAD: u64 = 6;
-
-/// The same for [`ObjectSource::read_all`].
-const PARTS_IN_FLIGHT: usize = 4;
+const EDGE_LEN: u64 = SMALL_FILE_LEN;
 
 /// Number of parts before the current part that stay in memory, because several threads read at slightly different
 /// positions.
@@ -37,23 +30,29 @@ const PARTS_KEPT: u64 = 4;
 /// The start and the end of the object are kept in memory. Each read of another part is one request. To read the whole
 /// object, use [`ReadAt::read_ahead`]. If the object is replaced while it is read, later reads return an error.
 pub struct ObjectSource {
-    client: Arc<ObjectClient>,
-    url: ObjectUrl,
-    len: u64,
-    e_tag: Option<String>,
-    /// First [`EDGE_LEN`] bytes of the object.
+    remote: Remote,
+    object: Arc<ObjectMeta>,
+    /// At least the first [`EDGE_LEN`] bytes of the object.
     start: Bytes,
     /// Last [`EDGE_LEN`] bytes of the object.
     end: Bytes,
-    reads_ahead: bool,
-    /// Parts that are requested ahead, or were read a short time ago, by number. They need up to 44 MiB of memory.
-    parts: Mutex<BTreeMap<u64, Arc<Mutex<ReadAheadPart>>>>,
+    /// `Some` if the object is read ahead. This needs up to 44 MiB of memory.
+    window: Option<Mutex<Window>>,
 }
 
-/// Part of an object, which was requested before it is needed. A thread that waits for the part holds its lock.
-enum ReadAheadPart {
-    Requested(PendingRequest<Bytes>),
-    Complete(Bytes),
+/// The parts around the position at which an object is read.
+#[derive(Default)]
+struct Window {
+    /// The last parts that were asked for, by number.
+    kept: BTreeMap<u64, Arc<Mutex<KeptPart>>>,
+    /// The parts after them.
+    ahead: Option<ReadAhead>,
+}
+
+/// A thread that waits for the part holds its lock.
+enum KeptPart {
+    Requested(PendingRequest<Part>),
+    Complete(Arc<Part>),
     Failed,
 }
 
@@ -62,128 +61,106 @@ impl ObjectSource {
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) with advice, for example for a missing bucket or a wrong key.
-    pub fn open(Remote { url, client }: &Remote) -> Result<Self> {
-        url.require_object()?;
-        let client = Arc::clone(client);
+    pub fn open(remote: &Remote) -> Result<Self> {
+        remote.url.require_object()?;
         // The end is read with a second request, because not every store can read the last bytes of an object whose
         // length is unknown.
-        let answer = client.read_or_missing(url, || client.read_range(url, 0..EDGE_LEN));
-        let (start, metadata) = answer.map_err(error_while("reading", url))?;
-        let mut source = Self {
-            client,
-            url: url.clone(),
-            len: metadata.size,
-            e_tag: metadata.e_tag,
-            end: start.clone(),
-            start,
-            reads_ahead: false,
-            parts: Mutex::default(),
-        };
-        let end_len = EDGE_LEN.min(source.len.saturating_sub(source.start.len() as u64));
+        let Part { frames, object } = remote.read_start(EDGE_LEN)?;
+        let (start, size) = (Bytes::from(frames.concat()), object.size);
+        let end_len = EDGE_LEN.min(size.saturating_sub(start.len() as u64));
+        let mut source = Self { remote: remote.clone(), object, end: start.clone(), start, window: None };
         if end_len > 0 {
-            let end = source.start_reading(source.len - end_len..source.len).wait();
-            source.end = end.map_err(error_while("reading", url))?;
+            let end = source.read_range(size - end_len..size).map_err(error_while("reading", &remote.url))?;
+            source.end = end.frames.concat().into();
         }
         Ok(source)
     }
 
-    /// Passes the whole object to `consume`, in pieces of any length.
-    pub fn read_all(&self, mut consume: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-        consume(&self.start)?;
-        let middle_end = self.len - self.end.len() as u64;
-        let starts = std::iter::successors(Some(self.start.len() as u64), |start| Some(start + PART_LEN));
-        let mut requests = starts.take_while(|start| *start < middle_end).map(|start| {
-            self.client.start_frames(&self.url, start..middle_end.min(start + PART_LEN), self.e_tag.clone())
-        });
-        let mut running: VecDeque<_> = requests.by_ref().take(PARTS_IN_FLIGHT).collect();
-        while let Some(oldest) = running.pop_front() {
-            let frames = oldest.wait().map_err(error_while("reading", &self.url))?;
-            running.extend(requests.next());
-            frames.into_iter().try_for_each(|frame| consume(&frame))?;
-        }
-        // The start of a small object is also its end.
-        if self.len > self.start.len() as u64 { consume(&self.end) } else { Ok(()) }
-    }
-
-    fn start_reading(&self, range: std::ops::Range<u64>) -> PendingRequest<Bytes> {
-        self.client.start_read(&self.url, range, self.e_tag.clone())
+    fn read_range(&self, range: Range<u64>) -> object_store::Result<Part> {
+        let span = Span { url: self.remote.url.clone(), range, seen: Some(Arc::clone(&self.object)) };
+        self.remote.client.start_span(&span).wait()
     }
 
     /// Returns `len` bytes at `offset` if they are at the start or at the end of the object.
     fn cached(&self, offset: u64, len: usize) -> Option<&[u8]> {
-        let end_offset = self.len - self.end.len() as u64;
+        let end_offset = self.len() - self.end.len() as u64;
         let (edge, edge_offset) = if offset >= end_offset { (&self.end, end_offset) } else { (&self.start, 0) };
         let start = usize::try_from(offset - edge_offset).ok()?;
         edge.get(start..start.checked_add(len)?)
     }
 
-    /// Fills `buf` with the bytes that begin at `offset`, and requests the next parts of the object.
-    fn read_ahead_at(&self, mut buf: &mut [u8], mut offset: u64) -> object_store::Result<()> {
+    /// Fills `buf` with the bytes that begin at `offset`.
+    fn fill(&self, mut buf: &mut [u8], mut offset: u64) -> object_store::Result<()> {
         while !buf.is_empty() {
-            let part = self.part(offset / PART_LEN)?;
-            let start = usize::try_from(offset % PART_LEN).unwrap_or(usize::MAX);
-            let found = part.get(start..).filter(|found| !found.is_empty());
-            let found = found.ok_or_else(|| aborted("the store sent too few bytes"))?;
-            offset += buf.write(found).unwrap_or_default() as u64;
+            let (part, skipped) = match &self.window {
+                Some(window) => (self.part(window, offset / PART_LEN)?, offset % PART_LEN),
+                None => (Arc::new(self.read_range(offset..offset + buf.len() as u64)?), 0),
+            };
+            let mut skipped = usize::try_from(skipped).unwrap_or(usize::MAX);
+            for frame in &part.frames {
+                offset += buf.write(frame.get(skipped..).unwrap_or_default()).unwrap_or_default() as u64;
+                skipped = skipped.saturating_sub(frame.len());
+            }
         }
         Ok(())
     }
 
-    fn part(&self, number: u64) -> object_store::Result<Bytes> {
-        let part = {
-            let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
-            *parts = parts.split_off(&number.saturating_sub(PARTS_KEPT));
-            for number in number..=(number + PARTS_AHEAD).min(self.len.saturating_sub(1) / PART_LEN) {
-                let request = || self.start_reading(number * PART_LEN..self.len.min((number + 1) * PART_LEN));
-                parts.entry(number).or_insert_with(|| Arc::new(Mutex::new(ReadAheadPart::Requested(request()))));
-            }
-            parts.get(&number).cloned().ok_or_else(|| aborted("it is after the end of the object"))?
-        };
+    fn part(&self, window: &Mutex<Window>, number: u64) -> object_store::Result<Arc<Part>> {
+        let part = self.move_window(&mut window.lock().unwrap_or_else(PoisonError::into_inner), number);
+        let part = part.ok_or_else(|| aborted("it is after the end of the object"))?;
         let mut state = part.lock().unwrap_or_else(PoisonError::into_inner);
-        let bytes = match mem::replace(&mut *state, ReadAheadPart::Failed) {
-            ReadAheadPart::Requested(request) => request.wait()?,
-            ReadAheadPart::Complete(bytes) => bytes,
-            ReadAheadPart::Failed => return Err(aborted("another thread could not read this part")),
+        let part = match mem::replace(&mut *state, KeptPart::Failed) {
+            KeptPart::Requested(request) => Arc::new(request.wait()?),
+            KeptPart::Complete(part) => part,
+            KeptPart::Failed => return Err(aborted("another thread could not read this part")),
         };
-        *state = ReadAheadPart::Complete(bytes.clone());
-        Ok(bytes)
+        *state = KeptPart::Complete(Arc::clone(&part));
+        Ok(part)
+    }
+
+    /// Returns a part. After a jump, reading begins again there.
+    fn move_window(&self, window: &mut Window, number: u64) -> Option<Arc<Mutex<KeptPart>>> {
+        if let Some(part) = window.kept.get(&number) {
+            return Some(Arc::clone(part));
+        }
+        let Remote { url, client } = &self.remote;
+        let next = window.kept.last_key_value().map(|(last, _)| last + 1);
+        let next = next.filter(|next| (*next..next + PARTS_KEPT).contains(&number)).unwrap_or_else(|| {
+            *window = Window::default();
+            number
+        });
+        let ahead = window.ahead.get_or_insert_with(|| ReadAhead::of_rest(url, &self.object, next * PART_LEN, client));
+        for number in next..=number {
+            window.kept.insert(number, Arc::new(Mutex::new(KeptPart::Requested(ahead.next(client)?))));
+        }
+        window.kept = window.kept.split_off(&number.saturating_sub(PARTS_KEPT));
+        window.kept.get(&number).cloned()
     }
 }
 
 impl ReadAt for ObjectSource {
     fn len(&self) -> u64 {
-        self.len
+        self.object.size
     }
 
     fn read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
         Some(Arc::new(Self {
-            client: Arc::clone(&self.client),
-            url: self.url.clone(),
-            len: self.len,
-            e_tag: self.e_tag.clone(),
+            remote: self.remote.clone(),
+            object: Arc::clone(&self.object),
             start: self.start.clone(),
             end: self.end.clone(),
-            reads_ahead: true,
-            parts: Mutex::default(),
+            window: Some(Mutex::default()),
         }))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        let end = offset.checked_add(buf.len() as u64).filter(|end| *end <= self.len);
-        let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;
+        if offset.checked_add(buf.len() as u64).is_none_or(|end| end > self.len()) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
         if let Some(cached) = self.cached(offset, buf.len()) {
             buf.copy_from_slice(cached);
             return Ok(());
         }
-        let add_advice = |error| to_io_error(&error, &self.url);
-        if self.reads_ahead {
-            return self.read_ahead_at(buf, offset).map_err(add_advice);
-        }
-        let bytes = self.start_reading(offset..end).wait().map_err(add_advice)?;
-        if bytes.len() != buf.len() {
-            return Err(io::Error::other("the store sent another number of bytes than requested"));
-        }
-        buf.copy_from_slice(&bytes);
-        Ok(())
+        self.fill(buf, offset).map_err(|error| to_io_error(&error, &self.remote.url))
     }
 }

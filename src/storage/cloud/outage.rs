@@ -68,6 +68,15 @@ pub(super) fn is_transient(status: StatusCode) -> bool {
     status.is_server_error() || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
 }
 
+/// Returns whether a request has failed after all its attempts.
+pub(super) fn is_outage(error: &object_store::Error) -> bool {
+    let answer = super::answer::Answer::of(error);
+    match answer.status().split_once(' ') {
+        Some((code, _)) => code.parse().is_ok_and(is_transient),
+        None => !answer.ignores_range(),
+    }
+}
+
 /// Describes a failure that can end by itself. Rejected credentials and certificates don't.
 fn outage_cause(answer: &Answer) -> Option<String> {
     match answer.as_ref().map(HttpResponse::status) {

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::ahead::Announcement;
+use super::ahead::{Announcement, Part, Span};
 use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
 use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::Result;
 use crate::base::problem::{ProblemId, Problems};
-use crate::storage::{FileSink, ListedFile};
+use crate::storage::{FileSink, ListedFile, SMALL_FILE_LEN};
 
 /// Number of objects whose labels are read at the same time.
 const PARALLEL_LABELS: usize = 32;
@@ -93,10 +93,23 @@ impl Remote {
         self.client.read_object(&self.url, max_len)
     }
 
-    /// Requests objects ahead. Those of another client are left out.
-    pub(in crate::storage) fn announce<'a>(&self, objects: impl Iterator<Item = &'a Self>) -> Option<Announcement> {
-        let own = objects.filter(|object| Arc::ptr_eq(&object.client, &self.client));
-        self.client.announce(own.map(|object| object.url.clone()).collect())
+    /// Passes the whole object to `consume` in pieces, each with the size of the object.
+    pub(in crate::storage) fn stream(&self, mut consume: impl FnMut(&[u8], u64) -> Result<()>) -> Result<()> {
+        let start = self.read_start(SMALL_FILE_LEN)?;
+        let size = start.object.size;
+        self.client.read_on(&self.url, start, |frame| consume(frame, size))
+    }
+
+    /// Reads at least the first `len` bytes of the object, or all of a shorter one.
+    pub(super) fn read_start(&self, len: u64) -> Result<Part> {
+        let start = self.client.read_or_missing(&self.url, || self.client.read_start(&self.url, len));
+        start.map_err(error_while("reading", &self.url))
+    }
+
+    /// Requests so many bytes of each object ahead. Those of another client are left out.
+    pub(in crate::storage) fn announce(&self, objects: &[(Self, u64)]) -> Option<Announcement> {
+        let own = objects.iter().filter(|(object, _)| Arc::ptr_eq(&object.client, &self.client));
+        self.client.announce(own.map(|(object, len)| Span::start(&object.url, *len)).collect())
     }
 
     /// Fails unless the object has `len` bytes.
@@ -109,10 +122,7 @@ impl Remote {
 
     /// Reads the first byte of the object.
     pub(in crate::storage) fn check_readable(&self) -> Result<()> {
-        self.client
-            .read_or_missing(&self.url, || self.client.read_range(&self.url, 0..1))
-            .map(drop)
-            .map_err(error_while("reading", &self.url))
+        self.read_start(1).map(drop)
     }
 
     pub(in crate::storage) fn has_labels(&self) -> bool {

@@ -15,8 +15,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use object_store::{MultipartUpload, ObjectMeta, PutResult};
+use object_store::{MultipartUpload, PutResult};
 
+use super::ahead::Span;
 use super::client::{ObjectClient, PendingRequest, into_frames};
 use super::condition::{CONDITION, Condition, is_taken};
 use super::failure::{aborted, error_while, lacks_bucket, lacks_permission, to_io_error};
@@ -144,7 +145,7 @@ impl ObjectUpload {
         url.require_object()?;
         let may_read = check_absent(client, url)?;
         // The answer to HEAD has no body, so a missing bucket looks like a free name.
-        match client.read_range(url, 0..1) {
+        match client.read_start(url, 1) {
             Err(error) if lacks_bucket(&error) => Err(error_while("accessing", url)(error)),
             _ => Ok(may_read),
         }
@@ -228,11 +229,13 @@ impl ObjectUpload {
     /// Compares the length and the end of the stored object with the sent data. An error says nothing about the object.
     fn compare(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<StoredObject> {
         let not_found = || Error::io("checking", &self.url.to_path())(io::Error::other("the store does not find it"));
-        let ObjectMeta { size, e_tag, .. } = self.client.find_object(&self.url)?.ok_or_else(not_found)?;
+        let object = self.client.find_object(&self.url)?.ok_or_else(not_found)?;
+        let (size, e_tag) = (object.size, object.e_tag.clone());
         if size == self.len && !expected_suffix.is_empty() {
             let range = self.len - expected_suffix.len() as u64..self.len;
-            let stored_suffix = self.client.start_read(&self.url, range, e_tag.clone()).wait();
-            if stored_suffix.map_err(error_while("checking", &self.url))? == expected_suffix {
+            let stored_suffix =
+                self.client.start_span(&Span { url: self.url.clone(), range, seen: Some(object.into()) });
+            if stored_suffix.wait().map_err(error_while("checking", &self.url))?.frames.concat() == expected_suffix {
                 return Ok(StoredObject::Correct);
             }
         }
