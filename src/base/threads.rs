@@ -7,6 +7,7 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
@@ -80,6 +81,19 @@ pub(crate) fn share_work<T: Sync, R: Send>(
         take_items();
     });
     results.into_inner().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `aside` on another thread while `here` runs on this one, or afterwards if no thread can be started.
+pub(crate) fn together<A: Send, B>(aside: impl Fn() -> A + Sync, here: impl FnOnce() -> B) -> (A, B) {
+    let cancel_flag = cancel_flag();
+    std::thread::scope(|scope| {
+        let started = Builder::new().name("dcos-etcd-aside".to_owned()).spawn_scoped(scope, || {
+            set_cancel_flag(cancel_flag);
+            aside()
+        });
+        let own = here();
+        (started.map_or_else(|_| aside(), |thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))), own)
+    })
 }
 
 /// Starts a thread called `name`.

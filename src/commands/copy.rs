@@ -11,6 +11,7 @@ use crate::base::error::{Error, Result};
 use crate::base::option::command;
 use crate::base::problem::Problems;
 use crate::base::progress::Progress;
+use crate::base::threads::together;
 use crate::repository::copy::{Courier, Item, Outcome, Plan, Policy, Stock, refuse_other_cluster};
 use crate::repository::timeline::Timeline;
 use crate::repository::{IS_COPY, Repository};
@@ -83,7 +84,8 @@ pub fn copy(
         |timeline: &Timeline| choose_kept(timeline, &timeline.stored_policy().unwrap_or_default().union(options.rules));
     let (mut refused, mut vanished) = (BTreeMap::new(), Vec::new());
     for round in 0..MAX_ROUNDS {
-        let (theirs, mut own) = (Stock::list(original)?, Stock::list(target)?);
+        let (own, theirs) = together(|| Stock::list(target), || Stock::list(original));
+        let (theirs, mut own) = (theirs?, own?);
         check_sides(original, &theirs, &own)?;
         if round == 0 && !own.has_backup() {
             target.refuse_folder()?;

@@ -16,7 +16,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::member::SalvageOptions;
 use crate::repository::{self, Purpose, Repository, resolve_name, resolve_url};
-use crate::storage::cloud::{ObjectUrl, Variables};
+use crate::storage::cloud::{ObjectUrl, Variables, Visit};
 use crate::storage::encryption::Identities;
 use crate::storage::{Location, spelling};
 
@@ -37,6 +37,19 @@ pub(super) fn with_variables<T>(variables: Option<&PyVariables>, work: impl FnOn
     match variables {
         Some(own) => own.0.scope(work),
         None => work(),
+    }
+}
+
+/// The clients that the tasks of one command share.
+#[pyclass(name = "Visit", module = "dcos_etcd._core", frozen, from_py_object)]
+#[derive(Clone)]
+pub(super) struct PyVisit(pub(super) Visit);
+
+#[pymethods]
+impl PyVisit {
+    #[new]
+    fn new() -> Self {
+        Self(Visit::default())
     }
 }
 

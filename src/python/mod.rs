@@ -91,8 +91,8 @@ mod _core {
     };
     #[pymodule_export]
     use super::location::{
-        PyStore, check_quotes, clean_local_path, clean_repository_path, is_bare_url, is_object_url, is_repository,
-        locate_source, locate_url, resolve_path,
+        PyStore, PyVisit, check_quotes, clean_local_path, clean_repository_path, is_bare_url, is_object_url,
+        is_repository, locate_source, locate_url, resolve_path,
     };
     #[pymodule_export]
     use super::log::{find_times, list_changes};

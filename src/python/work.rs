@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_error;
-use super::location::{PyVariables, with_variables};
+use super::location::{PyVariables, PyVisit, with_variables};
 use super::logging;
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
@@ -161,9 +161,15 @@ impl PyStartableTask {
 #[pymethods]
 impl PyStartableTask {
     /// Starts the task on a new thread. With `pauses`, the task waits while Python handles one of its events. Its
-    /// stores use `variables` instead of the environment.
-    #[pyo3(signature = (*, pauses, variables = None))]
-    fn start(&self, py: Python<'_>, pauses: bool, variables: Option<PyVariables>) -> PyResult<()> {
+    /// stores use `variables` instead of the environment, and the clients of `visit`.
+    #[pyo3(signature = (*, pauses, variables = None, visit = None))]
+    fn start(
+        &self,
+        py: Python<'_>,
+        pauses: bool,
+        variables: Option<PyVariables>,
+        visit: Option<PyVisit>,
+    ) -> PyResult<()> {
         let mut state = self.lock_state();
         let TaskState::Unstarted(function) = mem::replace(&mut *state, TaskState::Ended) else {
             return Err(PyRuntimeError::new_err("this task was already started"));
@@ -175,6 +181,7 @@ impl PyStartableTask {
         let thread = spawn_named("dcos-etcd-work", move || {
             let _end = end;
             set_cancel_flag(cancel_flag);
+            visit.inspect(|visit| visit.0.join());
             with_variables(variables.as_ref(), || function(Arc::new(reporter)))
         });
         let started = thread.map(|thread| *state = TaskState::Running { thread, pid: process::id() });

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Repository;
 use super::catalog::{new_stamped_name, parse_stamped_name, serialize_rfc3339};
 use crate::base::error::{Error, Result};
+use crate::base::threads::together;
 use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
 
 /// Directory of the results of test restores.
@@ -74,6 +75,15 @@ impl Repository {
     }
 }
 
+/// Returns the names and the end times of the results, oldest first.
+fn list_results(dir: &Dir) -> Result<Vec<(String, u64)>> {
+    let parse = |file: ListedFile| {
+        let finished_at = parse_stamped_name(file.name.strip_suffix(EXTENSION)?)?;
+        Some((file.name, finished_at))
+    };
+    Ok(dir.list()?.into_iter().filter_map(parse).collect())
+}
+
 /// Returns `None` for a file that is of no use, or that another program has deleted since the directory was listed.
 fn read_result(dir: &Dir, (name, finished_at): &(String, u64)) -> Result<Option<DrillResult>> {
     let Some(Ok(result)) = dir.read_json::<DrillResult>(name)? else { return Ok(None) };
@@ -92,14 +102,20 @@ pub struct DrillFiles {
 }
 
 impl DrillFiles {
+    /// Lists a directory in an object store while `work` runs. After a failure, [`Self::read_since`] tries again.
+    pub(super) fn list_during<T>(&mut self, dir: &Dir, work: impl FnOnce() -> T) -> T {
+        if self.unread.is_some() || dir.location().as_local().is_some() {
+            return work();
+        }
+        let result;
+        (self.unread, result) = together(|| list_results(dir).ok(), work);
+        result
+    }
+
     /// Returns the results of all drills that ended at `since` or later, and of those that were read before.
     pub(super) fn read_since(&mut self, dir: &Dir, since: u64) -> Result<Vec<DrillResult>> {
         if self.unread.is_none() {
-            let parse = |file: ListedFile| {
-                let finished_at = parse_stamped_name(file.name.strip_suffix(EXTENSION)?)?;
-                Some((file.name, finished_at))
-            };
-            self.unread = Some(dir.list()?.into_iter().filter_map(parse).collect());
+            self.unread = Some(list_results(dir)?);
         }
         let unread = self.unread.get_or_insert_default();
         let (_, due) = unread.split_at(unread.partition_point(|(_, finished_at)| *finished_at < since));

@@ -44,6 +44,7 @@ impl Survey<'_> {
     /// The second listing is complete up to the last file of the first one. Its later files are left out, because it can
     /// have a gap among those.
     pub(super) fn add_missed_changes(&mut self) -> bool {
+        self.repository().location().forget();
         let timeline = self.timeline();
         !timeline.is_foreign()
             && timeline.has_changes_before(u64::MAX)
@@ -51,6 +52,7 @@ impl Survey<'_> {
     }
 
     fn has_other_backups(&self) -> bool {
+        self.repository().location().forget();
         let timeline = self.timeline();
         let listed: BTreeSet<_> = timeline.all_backups().into_iter().map(|backup| backup.name).collect();
         !timeline.is_foreign()

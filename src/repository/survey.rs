@@ -17,7 +17,7 @@ use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
 use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::threads::is_cancelled;
+use crate::base::threads::{is_cancelled, together};
 use crate::storage::encryption::Identities;
 use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
 
@@ -83,10 +83,12 @@ impl<'a> Survey<'a> {
         progress: &'a dyn Progress,
     ) -> Result<Self> {
         // The status is read first, because it is written after the files to which it refers.
-        let status = repository.changes.read_status();
-        let mut survey = Self::of_backups(repository, identities, now, progress)?;
+        let list_backups = || Self::of_backups(repository, identities, now, progress);
+        let (status, survey) = together(|| repository.changes.read_status(), list_backups);
+        let mut survey = survey?;
         if !survey.has_changes {
-            survey.use_changes(repository.changes.list()?, status?);
+            let files = survey.drills.list_during(&repository.drills, || repository.changes.list());
+            survey.use_changes(files?, status?);
         }
         Ok(survey)
     }
@@ -314,9 +316,11 @@ impl<'a> Survey<'a> {
     /// Lists the change files, unless they are listed.
     pub fn add_changes(&mut self) -> Result<()> {
         if !self.has_changes {
+            let Repository { changes, drills, .. } = &self.repository;
             // Without the status, more plans have a warning, but they choose the same data.
-            let status = self.repository.changes.read_status().ok().flatten();
-            self.use_changes(self.repository.changes.list()?, status);
+            let (status, files) =
+                self.drills.list_during(drills, || (changes.read_status().ok().flatten(), changes.list()));
+            self.use_changes(files?, status);
         }
         Ok(())
     }

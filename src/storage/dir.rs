@@ -98,7 +98,11 @@ impl Dir {
     /// too. Returns an empty list if the directory does not exist.
     pub fn list(&self) -> Result<Vec<ListedFile>> {
         let started = Instant::now();
-        let mut files = self.list_into(Vec::new())?;
+        let mut files = match self.0.place() {
+            Place::Local(_) => self.list_into(Vec::new())?,
+            #[cfg(feature = "client")]
+            Place::Remote(dir) => dir.list()?,
+        };
         log_time!("listing {} files in {} took {:.3} s", files.len(), self.0, started.elapsed().as_secs_f64());
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
@@ -109,7 +113,7 @@ impl Dir {
         match self.0.place() {
             Place::Local(path) => list_local(path, files).map_err(Error::io("listing", path)),
             #[cfg(feature = "client")]
-            Place::Remote(dir) => dir.list(files),
+            Place::Remote(dir) => dir.list_into(files),
         }
     }
 
@@ -130,6 +134,10 @@ impl Dir {
     ///
     /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
     pub fn try_read(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        #[cfg(feature = "client")]
+        if self.0.as_remote().is_some_and(|dir| dir.lacks(name)) {
+            return Ok(None);
+        }
         match self.read(name) {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => match self.0.place() {
                 // The object may have been created since the first read.

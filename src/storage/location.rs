@@ -75,6 +75,12 @@ impl Location {
         self.as_remote().map_or_else(|| self.warnings(), Remote::take_warnings)
     }
 
+    /// Makes the next listings and reads ask the object store, even if this command has just done so.
+    pub fn forget(&self) {
+        #[cfg(feature = "client")]
+        self.remote.iter().for_each(|remote| remote.forget());
+    }
+
     /// Requests files in an object store that are about to be read in this order, for as long as the result is kept.
     ///
     /// Each file comes with the number of bytes that will be read from its start, or else with [`SMALL_FILE_LEN`]. A file

@@ -9,10 +9,12 @@ import re
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, NamedTuple
 
 from dcos_etcd._base.errors import InvalidArgumentError
 from dcos_etcd._base.variables import INCLUDE, REPOSITORY, Fault, is_store_variable, refuse, replace_store
+lazy from dcos_etcd import _core
 lazy from dcos_etcd._base import env_file
 lazy from dcos_etcd._base.paths import check_quotes, clean_repository_path, expand_path
 
@@ -134,15 +136,23 @@ class HeldPath(str):  # noqa: SLOT000 - it has an attribute
 SETTINGS = ContextVar("SETTINGS", default=Settings())  # noqa: B039 - it is never changed
 
 
+VISIT: ContextVar[_core.Visit | None] = ContextVar("VISIT", default=None)
+"""Lets the tasks of a drill or a job share their connections to a store, and its listings. See `visit.rs`."""
+
+
 @contextmanager
-def using_settings(settings: Settings) -> Generator[None]:
+def setting[T](variable: ContextVar[T], value: T) -> Generator[None]:
+    """Give a variable a value during the block."""
     # A token would fail for a coroutine that is closed in another context.
-    outer = SETTINGS.get()
-    SETTINGS.set(settings)
+    outer = variable.get()
+    variable.set(value)
     try:
         yield
     finally:
-        SETTINGS.set(outer)
+        variable.set(outer)
+
+
+using_settings = partial(setting, SETTINGS)
 
 
 def carry_settings[**P, R](work: Callable[P, R]) -> Callable[P, R]:

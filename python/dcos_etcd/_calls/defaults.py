@@ -6,8 +6,8 @@ from collections.abc import Callable, Generator, Mapping
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
-from dcos_etcd._base.output.commands import USER_FLAGS
-from dcos_etcd._base.settings import SETTINGS, Settings, find_settings, using_settings
+from dcos_etcd._base.output.commands import USER_FLAGS, using
+from dcos_etcd._base.settings import SETTINGS, VISIT, Settings, find_settings, setting, using_settings
 from dcos_etcd._base.variables import IDENTITY, refuse
 from dcos_etcd._calls.arguments import to_list
 from dcos_etcd._calls.signatures import list_defaults, list_positionals
@@ -47,7 +47,13 @@ def applying_settings(
         found |= {"identity": list(dict.fromkeys(keys))} if keys else {}
     if "user" in names:
         found |= _read_connection(settings, given, omitted)
-    with using_settings(settings), _advising(settings):
+    flags = USER_FLAGS.get()._replace(env_files=settings.files or USER_FLAGS.get().env_files)
+    # The commands in results and errors name the files. A call from a callback sees the store as it is now.
+    with (
+        using_settings(settings),
+        using(flags),
+        setting(VISIT, None),
+    ):
         yield {**kwargs, **found}
 
 
@@ -88,14 +94,3 @@ def _read_connection(settings: Settings, given: Mapping[str, object], omitted: s
 
 def _ask_nobody(user: str) -> NoReturn:
     raise refuse(f"env_file has no password for the user {user!r}", "add ETCDCTL_PASSWORD to it")
-
-
-@contextmanager
-def _advising(settings: Settings) -> Generator[None]:
-    """Let the commands in results and errors name the files."""
-    outer = USER_FLAGS.get()
-    USER_FLAGS.set(outer._replace(env_files=settings.files) if settings.files else outer)
-    try:
-        yield
-    finally:
-        USER_FLAGS.set(outer)

@@ -19,7 +19,7 @@ lazy import inspect
 
 from dcos_etcd._base.errors import present
 from dcos_etcd._base.notes import is_inner_call
-from dcos_etcd._base.settings import SETTINGS, Settings
+from dcos_etcd._base.settings import SETTINGS, VISIT, Settings
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
@@ -100,7 +100,7 @@ class StartableTask[R](Task[R]):
         core_task = self.core_task
         with closing(Bridge(core_task)) as bridge, self.open_handler() as dispatch:
             try:
-                core_task.start(pauses=False, variables=self.settings.store_variables)
+                core_task.start(pauses=False, variables=self.settings.store_variables, visit=VISIT.get())
                 is_running = True
                 while is_running:
                     is_running = core_task.is_running()
@@ -238,7 +238,7 @@ def run_task[R](task: StartableTask[R]) -> R:
 
     with task.open_handler() as dispatch:
         try:
-            core_task.start(pauses=True, variables=task.settings.store_variables)
+            core_task.start(pauses=True, variables=task.settings.store_variables, visit=VISIT.get())
             wait_for(has_ended)
             return task.build_result(core_task.wait())
         except BaseException as error:

@@ -10,7 +10,7 @@ from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
-from dcos_etcd._base.settings import SETTINGS, Settings, using_settings
+from dcos_etcd._base.settings import SETTINGS, VISIT, Settings, setting, using_settings
 from dcos_etcd._base.variables import is_store_variable
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
@@ -218,14 +218,15 @@ class BackupTask(Task[BackupReport]):
 
     async def _save_once(self, run: Runner) -> BackupReport:
         self.read_options()  # a wrong argument must fail before a tunnel is opened
-        report = await run(self._back_up(self.path))
+        with setting(VISIT, visit := _core.Visit()):
+            report = await run(self._back_up(self.path))
         # A bare URL is a repository if the archive has got a name with an extension.
         if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
             return _judge_file(report, self.accepted, self.read_warnings())
         upkeep = Upkeep(self.path, self.job)
         upkeep.own_warnings = self.read_warnings()
         try:
-            return _with_all_warnings(await upkeep.conclude(run, _begin_report(report)))
+            return _with_all_warnings(await upkeep.conclude(run, _begin_report(report), visit))
         except BaseException as error:
             error.add_note(f"the archive {report.path} is complete")
             raise

@@ -86,6 +86,8 @@ pub fn prune(
     progress: &dyn Progress,
 ) -> Result<PruneReport> {
     options.rules.check()?;
+    // A backup may have been pinned since an earlier step of the job has listed it.
+    repository.location().forget();
     let list = || Survey::of_own(repository, &options.identities, now, progress);
     let (survey, Plan { mut report, files, histories, knows_policy }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;

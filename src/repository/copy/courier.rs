@@ -29,7 +29,10 @@ const LARGE_THREADS: usize = 2;
 
 /// Numbers of threads for small files, between two disks and with a store.
 const DISK_THREADS: usize = 4;
-const STORE_THREADS: usize = 16;
+const STORE_THREADS: usize = 64;
+
+/// Number of bytes of small files that all threads together hold in memory.
+const MAX_HELD_LEN: u64 = 64 << 20;
 
 /// Number of items that all threads together store at once. Each has two open files, and the usual limit is 1,024.
 const MAX_OPEN_ITEMS: usize = 256;
@@ -131,16 +134,14 @@ impl<'a> Courier<'a> {
         for items in [&plan.marks, &plan.backups, &plan.changes] {
             let (small, large): (Vec<_>, Vec<_>) = items.iter().partition(|item| item.size() <= MAX_SMALL_LEN);
             let is_local = [original, copy].iter().all(|stock| stock.repository.location.as_local().is_some());
-            outcomes.extend(courier.move_all(&large, LARGE_THREADS)?);
-            outcomes.extend(courier.move_all(&small, if is_local { DISK_THREADS } else { STORE_THREADS })?);
+            outcomes.extend(courier.move_all(&large, LARGE_THREADS, 1)?);
+            let (threads, batch_len) = share_small(&small, if is_local { DISK_THREADS } else { STORE_THREADS });
+            outcomes.extend(courier.move_all(&small, threads, batch_len)?);
         }
         Ok(outcomes)
     }
 
-    fn move_all<'p>(&self, items: &[&'p Item], threads: usize) -> Result<Vec<(&'p Item, Outcome)>> {
-        let largest = items.iter().map(|item| item.size()).max().unwrap_or_default().max(1);
-        let fitting = usize::try_from(MAX_SMALL_LEN / largest).unwrap_or(usize::MAX);
-        let batch_len = (items.len() / threads).min(fitting).clamp(1, MAX_OPEN_ITEMS / threads);
+    fn move_all<'p>(&self, items: &[&'p Item], threads: usize, batch_len: usize) -> Result<Vec<(&'p Item, Outcome)>> {
         let batches: Vec<_> = items.chunks(batch_len).collect();
         let (outcomes, failure) = share_work(&batches, threads, |batch| self.move_batch(batch));
         failure.map(|()| outcomes.into_iter().flatten().collect())
@@ -333,6 +334,15 @@ impl<'a> Courier<'a> {
         }
         Ok(outcome)
     }
+}
+
+/// Returns the number of threads for small items, and the number of items that each of them stores at once.
+fn share_small(items: &[&Item], max_threads: usize) -> (usize, usize) {
+    let largest = items.iter().map(|item| item.size()).max().unwrap_or_default().max(1);
+    let fitting = |len: u64| usize::try_from(len / largest).unwrap_or(usize::MAX);
+    let threads = max_threads.min(fitting(MAX_HELD_LEN));
+    let held = items.len().min(fitting(MAX_HELD_LEN)).min(MAX_OPEN_ITEMS);
+    (threads, (held / threads).min(fitting(MAX_SMALL_LEN)).max(1))
 }
 
 fn check_archive(backup: &StoredBackup, label: &Label, size: u64, hash: &str) -> Step<()> {

@@ -1,7 +1,8 @@
 //! Lists the files that a copy takes, in the original or in the copy.
 
 use super::plan::Item;
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
+use crate::base::threads::together;
 use crate::repository::catalog::Catalog;
 use crate::repository::changes::{CHANGES_DIR, HASH_DIR, ListedChangeFile};
 use crate::repository::drill::DRILL_DIR;
@@ -34,13 +35,18 @@ impl Stock {
     /// Lists a repository. The backups come last, so that each listed change has its base among them.
     pub fn list(repository: &Repository) -> Result<Self> {
         repository.check_mounted()?;
+        repository.location().forget();
         let list = |folder| dir_of(repository, folder).list();
         // No restore needs these two, and a policy may grant no rights for them.
         let try_list =
             |folder| list(folder).or_else(|error| if is_refusal(&error) { Ok(Vec::new()) } else { Err(error) });
-        let (changes, hashes, reverts) =
-            (list(Folder::Changes)?, try_list(Folder::Hashes)?, try_list(Folder::Reverts)?);
-        let snapshots = list(Folder::Snapshots)?;
+        // A hash is written after its change file.
+        let list_changes = || {
+            Ok::<_, Error>((list(Folder::Changes)?, together(|| try_list(Folder::Hashes), || list(Folder::Snapshots))))
+        };
+        let (reverts, listed) = together(|| try_list(Folder::Reverts), list_changes);
+        let (changes, (hashes, snapshots)) = listed?;
+        let (hashes, reverts, snapshots) = (hashes?, reverts?, snapshots?);
         let catalog = Catalog::new(&snapshots, |name| repository.snapshots.join(name));
         Ok(Self { repository: repository.clone(), changes, hashes, reverts, snapshots, catalog })
     }

@@ -29,6 +29,7 @@ use super::outage::is_outage;
 use super::tags::Tags;
 use super::url::{ObjectService, ObjectUrl};
 use super::variables::Variables;
+use super::visit::Answers;
 use crate::base::error::{Error, Result};
 use crate::base::per_process::PerProcess;
 use crate::base::problem::Problems;
@@ -72,6 +73,8 @@ pub(super) struct ObjectClient {
     warnings: Mutex<Problems>,
     /// Whether the credentials were not permitted to read the last upload back.
     pub(super) is_write_only: AtomicBool,
+    /// `Some` for the client of a [`Visit`](super::Visit).
+    pub(super) answers: Option<Answers>,
 }
 
 /// The threads and the connections that a client has in one process.
@@ -155,16 +158,27 @@ impl<T> Drop for PendingRequest<T> {
 
 impl ObjectClient {
     /// Creates a client for the bucket of `url`, with the settings in the environment. Sends no request.
-    pub(super) fn new(url: &ObjectUrl) -> Result<Self> {
+    pub(super) fn new(url: &ObjectUrl, answers: Option<Answers>) -> Result<Self> {
         let client = Self {
             url: url.clone(),
             variables: Variables::current(),
             session: PerProcess::new(),
             warnings: Mutex::default(),
             is_write_only: AtomicBool::new(false),
+            answers,
         };
         client.session()?;
         Ok(client)
+    }
+
+    /// Returns whether a new client for `url` would reach the same bucket with the same settings.
+    pub(super) fn serves(&self, url: &ObjectUrl) -> bool {
+        (self.url.service, &self.url.bucket) == (url.service, &url.bucket) && self.variables == Variables::current()
+    }
+
+    /// Makes the next reads ask the store. It must follow each write, because a failed one may have arrived too.
+    pub(super) fn forget(&self) {
+        self.answers.iter().for_each(Answers::forget);
     }
 
     fn session(&self) -> Result<&Session> {

@@ -26,6 +26,7 @@ mod tags;
 mod upload;
 mod url;
 mod variables;
+mod visit;
 
 pub use ahead::Announcement;
 pub use connection::client_builder;
@@ -38,3 +39,4 @@ pub use remote::Remote;
 pub use upload::ObjectUpload;
 pub use url::ObjectUrl;
 pub use variables::Variables;
+pub use visit::Visit;

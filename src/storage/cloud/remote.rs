@@ -4,11 +4,13 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use super::ahead::{Announcement, Part, Span};
 use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
 use super::url::{ObjectService, ObjectUrl};
+use super::visit::{Known, find_client};
 use crate::base::error::Result;
 use crate::base::problem::{ProblemId, Problems};
 use crate::storage::{FileSink, ListedFile, SMALL_FILE_LEN};
@@ -27,9 +29,9 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Creates a client with the settings in the environment. Sends no request.
+    /// Takes a client with the settings in the environment. Sends no request.
     pub(in crate::storage) fn new(url: ObjectUrl) -> Result<Self> {
-        Ok(Self { client: Arc::new(ObjectClient::new(&url)?), url })
+        Ok(Self { client: find_client(&url)?, url })
     }
 
     pub(in crate::storage) fn outlast_outages(&self) {
@@ -74,9 +76,41 @@ impl Remote {
         self.url.to_path()
     }
 
+    pub(in crate::storage) fn forget(&self) {
+        self.client.forget();
+    }
+
+    fn recall(&self) -> Option<Known> {
+        self.client.answers.as_ref()?.get(&self.url)
+    }
+
+    /// Runs a request, and keeps its answer for the rest of a [`Visit`](super::Visit).
+    fn remember<T>(&self, request: impl FnOnce() -> Result<T>, keep: impl FnOnce(&T) -> Option<Known>) -> Result<T> {
+        let (asked, answer) = (Instant::now(), request()?);
+        if let Some(answers) = &self.client.answers
+            && let Some(known) = keep(&answer)
+        {
+            answers.add(&self.url, asked, known);
+        }
+        Ok(answer)
+    }
+
+    /// Returns all objects below this prefix.
+    pub(in crate::storage) fn list(&self) -> Result<Vec<ListedFile>> {
+        match self.recall() {
+            Some(Known::Listing(files)) => Ok(files.to_vec()),
+            _ => self.remember(|| self.list_into(Vec::new()), |files| Some(Known::Listing(files[..].into()))),
+        }
+    }
+
     /// Adds all objects below this prefix to `files`.
-    pub(in crate::storage) fn list<F: FileSink>(&self, files: F) -> Result<F> {
+    pub(in crate::storage) fn list_into<F: FileSink>(&self, files: F) -> Result<F> {
         self.client.list_objects(&self.url, files)
+    }
+
+    /// Returns whether a listing of this prefix is known, and lacks `name`.
+    pub(in crate::storage) fn lacks(&self, name: &str) -> bool {
+        matches!(self.recall(), Some(Known::Listing(files)) if files.iter().all(|file| file.name != name))
     }
 
     /// Lists the objects and the prefixes directly below this prefix.
@@ -90,7 +124,12 @@ impl Remote {
     }
 
     pub(in crate::storage) fn read(&self, max_len: u64) -> Result<Vec<u8>> {
-        self.client.read_object(&self.url, max_len)
+        let keep =
+            |content: &Vec<u8>| (content.len() as u64 <= SMALL_FILE_LEN).then(|| Known::Content(content[..].into()));
+        match self.recall() {
+            Some(Known::Content(content)) => Ok(content.to_vec()),
+            _ => self.remember(|| self.client.read_object(&self.url, max_len), keep),
+        }
     }
 
     /// Passes the whole object to `consume` in pieces, each with the size of the object.
@@ -106,9 +145,12 @@ impl Remote {
         start.map_err(error_while("reading", &self.url))
     }
 
-    /// Requests so many bytes of each object ahead. Those of another client are left out.
+    /// Requests so many bytes of each object ahead. Known ones and those of another client are left out.
     pub(in crate::storage) fn announce(&self, objects: &[(Self, u64)]) -> Option<Announcement> {
-        let own = objects.iter().filter(|(object, _)| Arc::ptr_eq(&object.client, &self.client));
+        let own = objects.iter().filter(|(object, len)| {
+            let is_known = object.recall().is_some_and(|known| *len == 1 || matches!(known, Known::Content(_)));
+            Arc::ptr_eq(&object.client, &self.client) && !is_known
+        });
         self.client.announce(own.map(|(object, len)| Span::start(&object.url, *len)).collect())
     }
 
@@ -122,7 +164,10 @@ impl Remote {
 
     /// Reads the first byte of the object.
     pub(in crate::storage) fn check_readable(&self) -> Result<()> {
-        self.read_start(1).map(drop)
+        match self.recall() {
+            Some(Known::Content(_) | Known::Readable) => Ok(()),
+            _ => self.remember(|| self.read_start(1).map(drop), |()| Some(Known::Readable)),
+        }
     }
 
     pub(in crate::storage) fn has_labels(&self) -> bool {
@@ -146,13 +191,16 @@ impl Remote {
 
     /// Creates or replaces the object.
     pub(in crate::storage) fn write(&self, content: &[u8]) -> Result<()> {
-        self.client.put(&self.url, content)
+        let written = self.client.put(&self.url, content);
+        self.forget();
+        written
     }
 
     /// Deletes objects below this prefix, see [`Dir::delete_all`](crate::storage::Dir::delete_all).
     pub(in crate::storage) fn delete_all(&self, names: &[String]) -> Result<()> {
         for batch in names.chunks(BULK_LEN) {
             let deleted = if batch.len() > 1 { self.client.delete_bulk(&self.url, batch)? } else { HashSet::new() };
+            self.forget();
             // Every store can delete a single object. This request is retried, unlike a failure inside a batch, and its
             // error names the object and the cause.
             let mut remaining = batch.iter().filter(|name| !deleted.contains(&self.url.join(name).object_name()));
@@ -164,7 +212,9 @@ impl Remote {
     /// Deletes `name` below this prefix. A missing object is no error.
     pub(in crate::storage) fn delete(&self, name: &str) -> Result<()> {
         let url = self.url.join(name);
-        match self.client.start_delete(&url).wait() {
+        let deleted = self.client.start_delete(&url).wait();
+        self.forget();
+        match deleted {
             Err(object_store::Error::NotFound { .. }) if !self.is_listed(name)? => Ok(()),
             deleted => deleted.map_err(error_while("deleting", &url)),
         }

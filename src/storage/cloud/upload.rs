@@ -25,7 +25,7 @@ use super::remote::Remote;
 use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::{Error, Result};
 use crate::base::problem::ProblemId;
-use crate::base::threads::uncancellable;
+use crate::base::threads::{together, uncancellable};
 
 /// Length of an uploaded part in bytes. S3 allows 10,000 parts, so an object can have 80 GB.
 const PART_LEN: usize = 8 << 20;
@@ -58,6 +58,8 @@ pub struct ObjectUpload {
     running_parts: VecDeque<(PendingRequest<()>, Bytes)>,
     len: u64,
     condition: Condition,
+    /// See [`Self::start_upload`].
+    is_unique: bool,
 }
 
 /// The object that a store has after an upload.
@@ -81,8 +83,10 @@ impl ObjectUpload {
         // Google takes no condition for an upload in parts.
         let has_conditions = url.service != ObjectService::GoogleCloudStorage;
         let condition = if has_conditions && !is_unique { Condition::Preferred } else { Condition::None };
-        let mut upload = Self::begin(client, url, condition)?;
-        if !check_absent(client, url)? && !is_unique {
+        let (is_checked, upload) = together(|| check_absent(client, url), || Self::begin(client, url, condition));
+        let mut upload = upload?;
+        upload.is_unique = is_unique;
+        if !is_checked? && !is_unique {
             if !has_conditions || !Self::honors_condition(client, url)? {
                 return Err(Error::invalid_argument(format!(
                     "{url} could overwrite an earlier backup: the credentials may not check whether this name is free, \
@@ -104,6 +108,7 @@ impl ObjectUpload {
             running_parts: VecDeque::new(),
             len: 0,
             condition,
+            is_unique: false,
         })
     }
 
@@ -164,9 +169,14 @@ impl ObjectUpload {
     pub fn finish(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
         let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
         let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
-        self.send_rest().map_err(Error::io("writing", &self.url.to_path()))?;
         // Checks again that the object does not exist, because not every store checks this when it completes an object.
-        check_absent(&self.client, &self.url)?;
+        // If others can choose the same name, the check must come last.
+        let (client, url) = (Arc::clone(&self.client), self.url.clone());
+        let check = || check_absent(&client, &url);
+        let is_unique = self.is_unique;
+        let (early_check, sent) = together(|| is_unique.then(check), || self.send_rest());
+        sent.map_err(Error::io("writing", &url.to_path()))?;
+        early_check.unwrap_or_else(check)?;
         mark_commit_started()?;
         uncancellable(|| self.complete(&expected_suffix))
     }
@@ -175,7 +185,9 @@ impl ObjectUpload {
     fn commit(&mut self) -> object_store::Result<PutResult> {
         let mut multipart = self.multipart.take().ok_or_else(|| aborted("the upload has ended"))?;
         let request = async move { Ok((multipart.complete().await, multipart)) };
-        let (completed, multipart) = self.client.run_request(|_| CONDITION.scope(self.condition, request))?;
+        let answer = self.client.run_request(|_| CONDITION.scope(self.condition, request));
+        self.client.forget();
+        let (completed, multipart) = answer?;
         self.multipart = completed.is_err().then_some(multipart);
         completed
     }

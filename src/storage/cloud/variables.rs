@@ -13,7 +13,7 @@ thread_local! {
 }
 
 /// A whole environment. It has no `Debug`, because it contains secrets.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Variables(Arc<BTreeMap<OsString, OsString>>);
 
 impl Variables {

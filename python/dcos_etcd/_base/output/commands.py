@@ -7,14 +7,15 @@ commands adds the flags of `ClusterAccess.to_flags`.
 
 import os
 import re
-from collections.abc import Callable, Generator, Iterable, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping
 from contextvars import ContextVar
 from enum import Enum
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from dcos_etcd import _core
+from dcos_etcd._base.settings import setting
 
 PROGRAM = "dcos-etcdctl"
 REBUILD_HINT = 'If no member is left, follow "All hosts are gone" in the manual (docs/guide/total-loss.md)'
@@ -70,13 +71,7 @@ class UserFlags(NamedTuple):
 USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed
 
 
-@contextmanager
-def using(flags: UserFlags) -> Generator[None]:
-    token = USER_FLAGS.set(flags)
-    try:
-        yield
-    finally:
-        USER_FLAGS.reset(token)
+using = partial(setting, USER_FLAGS)
 
 
 def with_flags[T, R](flags: UserFlags, work: Callable[[T], R]) -> Callable[[T], R]:

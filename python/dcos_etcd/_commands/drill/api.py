@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.settings import VISIT, setting
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     ProgressArgument,
@@ -109,6 +110,11 @@ async def run_drill(drill: Drill) -> DrillResult:
     if drill.members > _MAX_MEMBERS:
         raise InvalidArgumentError(f"members: {drill.members} servers are too many for one machine; use 1, 3 or 5")
     await drill.call(drill.read_config)
+    with setting(VISIT, _core.Visit()):
+        return await _test(drill)
+
+
+async def _test(drill: Drill) -> DrillResult:
     repository, source = await choose(drill)
     drill.identity = read_identities(drill.identity)
     if drill.skip_hash_check:

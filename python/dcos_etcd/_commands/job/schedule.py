@@ -11,6 +11,7 @@ from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_age
 from dcos_etcd._base.output.options import either, option
+from dcos_etcd._base.settings import VISIT, setting
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import Duration, StrPath, core_path, to_seconds
 from dcos_etcd._calls.steps import Pause, Runner, Steps
@@ -100,22 +101,24 @@ def monitor(back_up: Task[BackupReport], settings: JobSettings) -> Task[BackupRe
     return Steps(work)
 
 
-async def _back_up(backup: FirstStep, run: Runner) -> JobReport:
-    repository, warnings = await run(locate_repository(_core.Store(core_path(backup.path))))
-    with advising_prune():
-        saved = await run(backup.save(repository))
+async def _back_up(backup: FirstStep, run: Runner, visit: _core.Visit) -> JobReport:
+    with setting(VISIT, visit):
+        repository, warnings = await run(locate_repository(_core.Store(core_path(backup.path))))
+        with advising_prune():
+            saved = await run(backup.save(repository))
     return replace(saved, backup=add_problems(saved.backup, warnings), copy=add_problems(saved.copy, warnings))
 
 
 async def _run_once(name: Name, backup: FirstStep, upkeep: Upkeep, run: Runner) -> JobReport:
+    visit = _core.Visit()
     try:
         # The settings are read in this step, so that the monitors learn of a missing file.
         upkeep.own_warnings = backup.read_warnings()
-        saved = await _back_up(backup, run)
+        saved = await _back_up(backup, run, visit)
     except Exception as error:
         await upkeep.finish(run, report_failure(name, error))
         raise
-    return await upkeep.conclude(run, saved)
+    return await upkeep.conclude(run, saved, visit)
 
 
 class _Service:
@@ -138,9 +141,9 @@ class _Service:
         retry, is_first = _FIRST_RETRY, True
         with self._upkeep.monitor.watching():
             while True:
-                due = clock.monotonic() + self._interval
+                due, visit = clock.monotonic() + self._interval, _core.Visit()
                 try:
-                    saved = await self._save(run)
+                    saved = await self._save(run, visit)
                 except (EtcdError, OSError) as error:
                     # Later, nobody watches the start, and the next change of the settings can repair the service.
                     if is_first and isinstance(error, InvalidArgumentError):
@@ -152,20 +155,21 @@ class _Service:
                         due, retry = min(due, clock.monotonic() + retry), min(2 * retry, _LAST_RETRY)
                 else:
                     self._upkeep.note_outage(is_outage=False)
-                    await self._upkeep.finish(run, saved)
+                    await self._upkeep.finish(run, saved, visit)
                     retry = _FIRST_RETRY
                 is_first = False
+                del visit  # its connections would stay open until the next run
                 pause = timedelta(seconds=round(due - clock.monotonic()))
                 log.info("job", f"next {self._name} in {format_age(pause)}")
                 if await self._wait(run, due):
                     retry = _FIRST_RETRY
 
-    async def _save(self, run: Runner) -> JobReport:
+    async def _save(self, run: Runner, visit: _core.Visit) -> JobReport:
         probe = self._upkeep.monitor.source_probe
         self._has_returned.clear()
         try:
             probe.store = self._backup.open_source()
-            return await _back_up(self._backup, run)
+            return await _back_up(self._backup, run, visit)
         finally:
             probe.store = None
 

@@ -9,6 +9,7 @@ from typing import Literal
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.settings import VISIT, setting
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.results import log_problem
@@ -106,23 +107,27 @@ class Upkeep:
         elif self._outage_began is None:
             self._outage_began = clock.monotonic()
 
-    async def conclude(self, run: Runner, saved: JobReport) -> JobReport:
+    async def conclude(self, run: Runner, saved: JobReport, visit: _core.Visit) -> JobReport:
         """Finish a single run, and raise `JobError` if it has failed."""
-        report = await self.finish(run, saved)
+        report = await self.finish(run, saved, visit)
         if failure := report._describe_failure():
             raise JobError(failure, report=report)
         return report
 
-    async def finish(self, run: Runner, report: JobReport) -> JobReport:
-        """Go on after a backup or a copy, or after its failure: confirm, prune and check, and report the result."""
+    async def finish(self, run: Runner, report: JobReport, visit: _core.Visit | None = None) -> JobReport:
+        """Go on after a backup or a copy, or after its failure: confirm, prune and check, and report the result.
+
+        `visit` is that of a successful backup.
+        """
         # The steps wait for the store as the backup does. After a failed backup, that would only delay the report.
         self._store = self._path if report.backup is None and report.copy is None else _core.Store(self._path)
-        if report.backup is not None:
-            report = await self._confirm(run, report.backup)
-        report = await self._prune(run, report)
-        report, receipts = await self._add_events(run, report)
-        self._runs += 1
-        report = await self._check(run, report)
+        with setting(VISIT, visit or _core.Visit()):
+            if report.backup is not None:
+                report = await self._confirm(run, report.backup)
+            report = await self._prune(run, report)
+            report, receipts = await self._add_events(run, report)
+            self._runs += 1
+            report = await self._check(run, report)
         if self._service is not None:
             self._log(report)
         await run(BlockingTask(self.monitor.ping))
