@@ -56,10 +56,10 @@ The Rust core imports this module to raise the exceptions.
 from __future__ import annotations
 
 import errno
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
 from dcos_etcd._base.errors import EtcdError, InvalidArgumentError, MissingDependencyError
+from dcos_etcd._base.model import model
 
 if TYPE_CHECKING:
     from dcos_etcd.models.job import JobReport
@@ -112,7 +112,7 @@ __all__ = [
 ]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DataDefect:
     """A corrupt or inconsistent part of a snapshot or a data directory.
 
@@ -366,7 +366,7 @@ class InitialClusterError(EtcdError, ValueError):
     """The names or URLs of the new cluster's members are invalid or inconsistent."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Risk:
     """An effect of a command that does harm unless it is intended.
 
@@ -422,7 +422,7 @@ class RequestRefusedError(EtcdError, RuntimeError):
     endpoint: str
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PutBackRefusal:
     """Planned changes that would harm a Kubernetes cluster for the same reason.
 

@@ -124,7 +124,7 @@ def test_the_module_imports_almost_nothing_from_the_package() -> None:
     program = "import sys, dcos_etcd.exceptions; sys.exit(sorted(m for m in sys.modules if m.startswith('dcos_etcd.')))"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
 
-    loaded = ("_base", "_base.errors", "exceptions")
+    loaded = ("_base", "_base.errors", "_base.model", "exceptions")
     assert result.stderr == f"{[f'dcos_etcd.{name}' for name in loaded]}\n"
 
 

@@ -49,13 +49,12 @@ def list_dataclass_models() -> list[Any]:
     ]
 
 
-def test_models_are_frozen_slotted_and_documented() -> None:
+def test_models_are_frozen_and_documented() -> None:
     for model in list_dataclass_models():
         parameters = model.__dataclass_params__
 
         assert parameters.frozen
         assert parameters.eq
-        assert "__slots__" in vars(model)
         assert all(field.kw_only for field in dataclasses.fields(model))
         document = inspect.getdoc(model) or ""
         public = [field.name for field in dataclasses.fields(model) if not field.name.startswith("_")]

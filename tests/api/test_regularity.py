@@ -295,7 +295,7 @@ def build_with_verdict(name, *, ok):
 
 def has_verdict(cls):
     return any(
-        hasattr(cls, name)
+        hasattr(cls, name) or name in getattr(cls, "__dataclass_fields__", ())
         for name in ("healthy", "failure", "equal", "conflicts", "left", "missed", "failures", "failed_steps")
     )
 

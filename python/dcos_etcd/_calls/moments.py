@@ -1,11 +1,12 @@
 """Converts the arguments `at` and `revision`, which choose the data of one point in time."""
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Literal, TypeAlias
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import (
@@ -31,7 +32,7 @@ Source: TypeAlias = str | tuple[str, str, str]
 Window: TypeAlias = tuple[int | None, int | None, int | None, int | None]
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Moment:
     """The data that the core reads from a snapshot or a repository.
 

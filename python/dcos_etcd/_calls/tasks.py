@@ -11,13 +11,14 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, get_args
 lazy import asyncio
 lazy import inspect
 
 from dcos_etcd._base.errors import present
+from dcos_etcd._base.model import model
 from dcos_etcd._base.notes import is_inner_call
 from dcos_etcd._base.settings import SETTINGS, VISIT, Settings
 from dcos_etcd._calls import log
@@ -51,7 +52,7 @@ class Task[R](ABC):
         """Do the work without blocking the event loop. A coroutine that is closed only cancels it."""
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class StartableTask[R](Task[R]):
     """A task of the Rust core that was not started yet.
 

@@ -1,11 +1,12 @@
 """Saves a snapshot of a cluster, or plans that backup."""
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, Unpack, cast
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -170,7 +171,7 @@ class SaveOptions(NamedTuple):
         return cls(core, tuple(warnings))
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class BackupTask(Task[BackupReport]):
     """A call of `backup`, or its command, that was not started yet, and can be planned instead.
 
@@ -292,7 +293,7 @@ class BackupTask(Task[BackupReport]):
         return path, list(warnings)
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class BackupPlan(WithNamedWarnings, TabularReport):
     """What a backup would save. Nothing was written.
 

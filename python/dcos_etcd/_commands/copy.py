@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Unpack
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.paths import clean_repository_path
@@ -105,7 +106,7 @@ def _check_variables(variables: object) -> dict[str, str]:
     return dict(items)
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class DrillSettings:
     """The arguments for the drill of a copy."""
 
@@ -114,7 +115,7 @@ class DrillSettings:
     accepted: list[str]
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class CopyJob:
     """The first step of a job that copies. `read_variables` returns the environment for the original's store."""
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Tls
 
@@ -20,7 +21,7 @@ LOOPBACK_OBSTACLE = "etcd serves clients only on the loopback of its container; 
 """A restart replaces the container's network, so no agent could prove the result of a repair there."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Mount:
     """A volume that etcd sees at `path`, and the agent at `seen_at`."""
 
@@ -29,7 +30,7 @@ class Mount:
     is_lasting: bool
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+@model(repr=False)
 class Certificates:
     """The content of the files of a `Tls`, for a machine that can't read them."""
 
@@ -39,7 +40,7 @@ class Certificates:
     server_name: str | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+@model(repr=False)
 class Container:
     """The container of a member. Its variables can hold a password.
 
@@ -79,7 +80,7 @@ class Container:
         return not any(Path(path).is_relative_to(mount.seen_at) for mount in self.mounts)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ContainerState:
     """The answer to each `Verb`.
 
@@ -100,7 +101,7 @@ class ContainerState:
     log: tuple[str, ...] = ()
 
 
-@dataclass(slots=True)
+@dataclass
 class Hosting:
     """`state_dir` is the place for the journals on the member's volume."""
 

@@ -19,12 +19,13 @@ one goes back, the journal of the undo takes its place again.
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.hosting import locate
@@ -46,7 +47,7 @@ GONE = 0
 State = Literal["staging", "staged", "switching", "starting", "done", "undoing", "undone"]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Target:
     """A member of the new cluster.
 
@@ -64,7 +65,7 @@ class Target:
     has_own_writes: bool = False
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Log:
     """How far the data in a `member` directory has got. A position is a term and an index, and compares as in raft.
 
@@ -88,7 +89,7 @@ class Log:
         return self.end != (0, 0)
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Span:
     """Consecutive entries of one leader in the log of a cluster. The last four fields are as in `Run` of the core."""
 
@@ -99,7 +100,7 @@ class Span:
     mark: int | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Undo:
     """A recovery that is being undone, as in `Recovery`, and the number of its revisions that this drops."""
 
@@ -110,7 +111,7 @@ class Undo:
     lost_revisions: int | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Learner:
     """A learner of the old cluster. `host`, `setup` and `cluster_id` are known if the plan has reached its machine."""
 
@@ -121,7 +122,7 @@ class Learner:
     cluster_id: str | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Recovery:
     """The decisions of a plan, which are the same on all members.
 
@@ -185,7 +186,7 @@ class Recovery:
         return len(self.members) // 2 + 1
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Staged:
     """The new data of a member before its first start.
 
@@ -203,7 +204,7 @@ class Staged:
     api_servers: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Before:
     """A member just before it was stopped. `inode` is that of its old data, and `dependents` stop with it."""
 
@@ -216,7 +217,7 @@ class Before:
     committed: int = 0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Journal:
     """The part of one member in a recovery.
 

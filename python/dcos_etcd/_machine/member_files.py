@@ -5,17 +5,18 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._machine import separate_wal
 from dcos_etcd._machine.data_dir import WAL_SPACE, nearest_dir
 from dcos_etcd.exceptions import RecoveryError
 lazy from dcos_etcd.models import MemberSetup
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class View:
     """A `path` that can be read as an ordinary data directory, and the real paths for which its parts stand."""
 

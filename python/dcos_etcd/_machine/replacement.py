@@ -11,11 +11,11 @@
 """
 
 import json
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import STATE_DIR
@@ -24,7 +24,7 @@ from dcos_etcd.models._convert import build_model
 PATH = STATE_DIR / "replacement.json"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Replacement:
     """The journal of a replacement.
 

@@ -8,9 +8,9 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._calls import programs
 lazy from dcos_etcd._calls.arguments import StrPath
 
@@ -45,7 +45,7 @@ class CommandFailedError(RuntimeError):
         self.stderr = stderr
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class EtcdBinaries:
     """The programs of one etcd release.
 

@@ -2,15 +2,15 @@
 
 import os
 import ssl
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd.exceptions import MissingDependencyError
 from dcos_etcd.models import Tls
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Certificates:
     """PEM files of a new certificate authority, with one certificate for servers on 127.0.0.1 and one for clients."""
 

@@ -8,9 +8,10 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.commands import PROGRAM, Command, using
 from dcos_etcd._base.output.options import option
@@ -43,7 +44,7 @@ _REPLACED = ("cluster-id-mismatch", "even-voter-count")
 """`masters-split` and `master-not-restored` say more than the first. The second only follows from a missing master."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Diagnostic(ReportDisplay):
     """The health of etcd on all masters. The verdict is `ok`.
 

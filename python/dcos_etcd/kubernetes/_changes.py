@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Any, Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_count, format_time, to_json_value
 from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
@@ -40,7 +41,7 @@ _PROBLEMS = {
 }
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class FieldChange:
     """A field that differs between two versions of an object.
 
@@ -75,7 +76,7 @@ class FieldChange:
         return _shorten(old, start), _shorten(new, start)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ObjectChange:
     """One write of an object, or several if the versions between them are missing.
 
@@ -107,7 +108,7 @@ class ObjectChange:
     problem: str | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ObjectHistory(WithProblems, ReportDisplay):
     """The changes of one object, or of all objects of a kind. Iterating over it yields `changes`.
 

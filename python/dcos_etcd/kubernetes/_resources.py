@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from difflib import get_close_matches
 from typing import Any, TypeAlias
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 
 Object: TypeAlias = dict[str, Any]
 
@@ -26,7 +27,7 @@ _CATEGORIES = {
 _VERSION = re.compile(r"v\d+(?:(?:alpha|beta)\d+)?")
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Resource:
     """A type of objects, like a row of `kubectl api-resources`.
 

@@ -5,10 +5,10 @@ Only that snapshot and the one after it are open at a time.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_time
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import ProgressArgument
@@ -20,7 +20,7 @@ from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd.kubernetes._keys import Keys
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Span:
     """The versions in a range of revisions, and the versions that were the newest ones at its start.
 

@@ -6,7 +6,7 @@ Ids of members and clusters are lower-case hexadecimal text, as etcd prints them
 seconds. Times are `datetime` values in UTC.
 """
 
-# Building all classes would take half of the time of a short command.
+# A short command needs few of these modules.
 lazy from dcos_etcd.exceptions import DataDefect
 lazy from dcos_etcd.models.advice import AdviceStep
 lazy from dcos_etcd.models.arguments import Access, DataDirMoveHooks, Progress, Tls

@@ -23,16 +23,17 @@ def build_model[Model](model: type[Model], core_data: Data[Model] | Mapping[str,
 
 @cache
 def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401, PLR0911 - any type of a field
-    """Return the function that converts data of the core to a value of the given type."""
+    """Return the function that converts data of the core to a value of the given type.
+
+    The converter of an item is looked up only for data, so that no model is generated in vain.
+    """
     arguments = get_args(expected_type)
     if type(None) in arguments:
-        convert = _converter(arguments[0])
-        return lambda value: None if value is None else convert(value)
+        return lambda value: None if value is None else _converter(arguments[0])(value)
     if get_origin(expected_type) in (Union, UnionType) and is_dataclass(arguments[-1]):
         return _union_converter(arguments[0], arguments[-1])
     if get_origin(expected_type) is tuple:
-        convert = _converter(arguments[0])
-        return lambda values: tuple(map(convert, values))
+        return lambda values: tuple(map(_converter(arguments[0]), values)) if values else ()
     if is_dataclass(expected_type):
         model: Any = expected_type
         fields = {name: _converter(kind) for name, kind in get_type_hints(expected_type).items()}

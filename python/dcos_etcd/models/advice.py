@@ -1,15 +1,16 @@
 """Advice as a value: a list of sentences, conditions and commands, which becomes text only to be shown."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Literal, TypeAlias
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import Command
 
 _INDENT = "  "
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class AdviceStep:
     """One part of the advice of a `Finding`.
 

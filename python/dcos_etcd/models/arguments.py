@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Literal, Protocol, TypedDict
 
+from dcos_etcd._base.model import model
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+
+@model
 class Tls:
     """TLS settings for connections to etcd. All files are in PEM format.
 
@@ -44,7 +45,7 @@ class Access(TypedDict, total=False, closed=True):
     command_timeout: float
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Progress:
     """The progress of a running function, as passed to a progress callback.
 

@@ -1,11 +1,12 @@
 """The result of `log`, which lists the changes of a span of time."""
 
 from collections.abc import Iterator
-from dataclasses import InitVar, asdict, dataclass, field
+from dataclasses import InitVar, asdict, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
@@ -47,7 +48,7 @@ class LoggedChange(NamedTuple):
     size: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ChangeGroup:
     """Similar changes, which are one line of the log. Other changes can lie between them.
 
@@ -90,12 +91,8 @@ class ChangeGroup:
     made_before: datetime | None = None
 
 
-class _Revertible:
-    """Gives a model with slots a `__dict__` for what must be no field, so that `asdict` returns only plain data."""
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Mistake(_Revertible):
+@model
+class Mistake:
     """One operation: what was changed and deleted in one place, without a pause of 10 seconds.
 
     `plan_revert` takes it in place of a path.
@@ -151,7 +148,7 @@ class Mistake(_Revertible):
         return self._arguments
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ChangeCounts:
     """The changes in one step of a `ChangeLog`.
 
@@ -168,7 +165,7 @@ class ChangeCounts:
     deleted: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ChangeLog(WithProblems, ReportDisplay):
     """The result of `log`.
 

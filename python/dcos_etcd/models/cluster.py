@@ -1,13 +1,13 @@
 """Members of a cluster, and the status that each endpoint reports."""
 
-from dataclasses import dataclass
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.printable import PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Member:
     """A member of a cluster.
 
@@ -35,7 +35,7 @@ class Member:
         return {"ID": int(self.id, 16)} | {name: value for name, value in optional.items() if value}
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class MemberListHeader:
     """The header of etcd's response with the member list. It names the member that answered.
 
@@ -58,7 +58,7 @@ class MemberListHeader:
         return {name: number for name, number in numbers.items() if number}
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class MemberList(TabularReport):
     """The members of a cluster, with the same data as `etcdctl member list`.
 
@@ -90,7 +90,7 @@ class MemberList(TabularReport):
         return PrintableReport("Members", (table,))
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class EndpointHealth:
     """The result of one read request to an endpoint.
 
@@ -105,7 +105,7 @@ class EndpointHealth:
     error: str | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class HashKv:
     """The hash of a member's key space at one revision.
 
@@ -120,7 +120,7 @@ class HashKv:
     compact_revision: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class EndpointFacts:
     """The status that one endpoint reported. A field is `None` if the endpoint did not report it.
 

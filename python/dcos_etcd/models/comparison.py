@@ -1,9 +1,10 @@
 """The result of `compare`: the differences between two snapshots or clusters, A and B."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal, TypeAlias
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
@@ -29,7 +30,7 @@ State: TypeAlias = Member | Lease | User | Role | Alarm | str | bool
 _MAX_BARS = 12
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class KeyDifference:
     """A key that differs between A and B.
 
@@ -52,7 +53,7 @@ class KeyDifference:
     size_b: int | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ClusterStateDifference:
     """A difference between A and B outside of the keys, for example in a member, a lease or a user.
 
@@ -70,7 +71,7 @@ class ClusterStateDifference:
     b: State | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ComparedKeyCounts:
     """The number of compared keys, by the kind of difference.
 
@@ -100,7 +101,7 @@ class ComparedKeyCounts:
         return self.added + self.removed + self.value + self.lease + self.rewritten
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Growth:
     """The sums of the differences below one prefix. On Kubernetes, each kind of object has its own.
 
@@ -128,7 +129,7 @@ class Growth:
         return self._name(), self.added, self.removed, self.changed, size
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Comparison(WithProblems, TabularReport):
     """The result of `compare`: differences in keys, and in members, leases, users, roles, alarms and versions.
 

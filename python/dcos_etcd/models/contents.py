@@ -1,9 +1,9 @@
 """The content of a snapshot: entries, leases, alarms, users, roles and statistics."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
@@ -55,7 +55,7 @@ class Entry(NamedTuple):
         return self.version == 0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Lease:
     """A lease in a snapshot. After a restore, its time to live starts again.
 
@@ -72,7 +72,7 @@ class Lease:
     keys: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Alarm:
     """An active alarm.
 
@@ -85,7 +85,7 @@ class Alarm:
     name: str
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class User:
     """A user of etcd's authentication, without the password.
 
@@ -100,7 +100,7 @@ class User:
     no_password: bool
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Permission:
     """A permission of a role: a range of keys, and what the role can do with them.
 
@@ -115,7 +115,7 @@ class Permission:
     range_end: bytes
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Role:
     """A role of etcd's authentication.
 
@@ -128,7 +128,7 @@ class Role:
     permissions: tuple[Permission, ...]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ClusterMetadata:
     """The members, leases, users, roles, alarms and versions of a snapshot or a live cluster.
 
@@ -145,7 +145,7 @@ class ClusterMetadata:
     cluster_version: str | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PrefixStats:
     """Statistics of all keys with the same prefix.
 
@@ -192,7 +192,7 @@ class KeyWithVersionCount(NamedTuple):
     versions: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RevisionRangeStats:
     """Statistics of a range of revisions. Versions that etcd has compacted are not counted.
 
@@ -211,7 +211,7 @@ class RevisionRangeStats:
     version_bytes: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class SnapshotStats(TabularReport):
     """Statistics that show which keys use the space of a database.
 

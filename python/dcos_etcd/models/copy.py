@@ -1,7 +1,6 @@
 """What a run of `copy` has moved."""
 
-from dataclasses import dataclass
-
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_count, format_size, list_some
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
@@ -9,7 +8,7 @@ from dcos_etcd.models._problems import WithNamedWarnings
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class CopyReport(WithNamedWarnings, ReportDisplay):
     """The files that a copy has got, or would get. The verdict is `ok`.
 

@@ -1,8 +1,8 @@
 """The result of `defrag`."""
 
-from dataclasses import dataclass
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable
 from dcos_etcd._base.output.report import TabularReport
@@ -10,7 +10,7 @@ from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DefragMember:
     """The database of one member. Sizes are in bytes.
 
@@ -38,7 +38,7 @@ class DefragMember:
     size_after: int | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DefragProgress:
     """The step that begins, as passed to the progress callback of `defrag`.
 
@@ -58,7 +58,7 @@ class DefragProgress:
     ]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DefragReport(WithProblems, TabularReport):
     """The result of a defragmentation, or the plan if `dry_run` was set.
 

@@ -1,9 +1,10 @@
 """The result of `diagnose`: the status of a cluster, and findings with advice."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import (
@@ -43,7 +44,7 @@ _RESERVATIONS = {
 }
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Finding:
     """A problem or other fact about a cluster, with advice.
 
@@ -75,7 +76,7 @@ class Finding:
         return format_advice(self.steps)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Diagnosis(TabularReport):
     """The status of a cluster, with all findings. The verdict is `ok`.
 

@@ -1,8 +1,8 @@
 """The result of `export`."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_bytes
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -12,7 +12,7 @@ from dcos_etcd.models.restore import LeasedKeys, leased_fields
 from dcos_etcd.models.salvage import Salvage
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ExportReport(WithProblems, TabularReport):
     """The result of an export, or the plan if `dry_run` was set.
 

@@ -1,8 +1,8 @@
 """The result of `files`."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
@@ -10,7 +10,7 @@ from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class IncludedFile:
     """A file that a backup includes.
 
@@ -27,7 +27,7 @@ class IncludedFile:
     sha256: str
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class FilesReport(WithProblems, TabularReport):
     """The files that a backup includes. Each one was compared with its hash. The verdict is `ok`.
 

@@ -1,14 +1,14 @@
 """The result of `install_etcd`."""
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class InstallReport(ReportDisplay):
     """An etcd release in the cache.
 

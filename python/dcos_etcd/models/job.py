@@ -1,8 +1,9 @@
 """The result of one run of the scheduled job."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Self
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -14,7 +15,7 @@ from dcos_etcd.models.repository import DrillResult, PruneReport, RepositoryChec
 from dcos_etcd.models.snapshot import BackupReport
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class FailedStep:
     """A step of the job that has failed.
 
@@ -31,7 +32,7 @@ class FailedStep:
         return f"{self.step} failed: {self.message}"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class JobReport(TabularReport):
     """One run of a job: a backup and the confirmation of its stored bytes, or a copy; then `prune` and `check`.
 

@@ -1,11 +1,13 @@
 """What a restored cluster needs besides its data."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from dcos_etcd._base.model import model
 
 _SHOWN_KEYS = 8
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RestoreNeeds:
     """What a restored cluster needs besides its data. Only live values count, and no old revisions.
 

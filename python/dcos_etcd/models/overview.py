@@ -1,10 +1,11 @@
 """The result of checking the repositories of several clusters."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from datetime import UTC, datetime
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.charts import Axes
 from dcos_etcd._base.output.formats import format_age, format_count, format_size, format_time
@@ -21,7 +22,7 @@ _BAR_HEIGHT = 0.36
 _DRILL_OFFSET = -0.32
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class CheckedRepository(WithProblems):
     """One row of an `Overview`. The facts are `None` if the repository lacks them, or could not be read.
 
@@ -92,7 +93,7 @@ class CheckedRepository(WithProblems):
         )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Overview(WithProblems, TabularReport):
     """The result of `dcos_etcd.check`. The verdict is `ok`.
 

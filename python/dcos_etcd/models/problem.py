@@ -1,10 +1,12 @@
 """What a result says to people and monitors, besides its data."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
+from dcos_etcd._base.model import model
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+
+@model
 class Problem:
     """A failed step, an alert, a risk, or a warning.
 

@@ -1,8 +1,8 @@
 """The plan and the result of `put_back`, which writes keys of a snapshot to a live cluster."""
 
-from dataclasses import dataclass
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import (
     escape_bytes,
 )
@@ -12,7 +12,7 @@ from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PlannedKeyChange:
     """A planned change of a key in the cluster.
 
@@ -31,7 +31,7 @@ class PlannedKeyChange:
     mod_revision: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PutBackPlanCounts:
     """How many keys a put-back will create, update and delete, and how many keys stay as they are.
 
@@ -56,7 +56,7 @@ class PutBackPlanCounts:
     held: int = 0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PutBackConflict:
     """A key that another client changed after the plan was made, or holds with a lease. The key was skipped.
 
@@ -78,7 +78,7 @@ class PutBackConflict:
         return self.found == self.planned
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class UnansweredWrites:
     """Write requests that got no answer from a member. The member can still execute them later.
 
@@ -91,7 +91,7 @@ class UnansweredWrites:
     creates: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PutBackReport(WithProblems, TabularReport):
     """The result of `put_back`.
 

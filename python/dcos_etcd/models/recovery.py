@@ -1,11 +1,11 @@
 """The members, the progress and the result of a recovery, and of the replacement of one member."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_count, to_json_value
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
@@ -15,7 +15,7 @@ from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecoveryMember:
     """One machine of a recovery, as it is when the plan or the report is made.
 
@@ -42,7 +42,7 @@ class RecoveryMember:
     stopped_dependents: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecoveryRisk(Risk):
     """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
@@ -64,7 +64,7 @@ class WithRisks(WithProblems):
         return tuple(RecoveryRisk(code=risk.id, message=risk.message) for risk in self._list_risks())
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class LostKeys:
     """Keys below one prefix whose last writes a plan drops.
 
@@ -87,7 +87,7 @@ class LostKeys:
         return "lost writes to", f"{keys} on {self.host}"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecoveryProgress:
     """The progress of one machine, as passed to the progress callback of a recovery.
 
@@ -106,7 +106,7 @@ class RecoveryProgress:
     obstacle: str | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecoveryReport(WithProblems, TabularReport):
     """The result of a recovery, or of its undo.
 
@@ -158,7 +158,7 @@ class RecoveryReport(WithProblems, TabularReport):
         return PrintableReport("Recovery", blocks, self.warnings)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ReplacementReport(WithProblems, TabularReport):
     """The result of the replacement of one member.
 

@@ -1,11 +1,12 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import (
     format_age,
     format_count,
@@ -72,7 +73,7 @@ def _fill(template: str) -> str:
     )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class StoredBackup:
     """A complete backup in a repository.
 
@@ -147,7 +148,7 @@ class StoredBackup:
         return document
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DrillResult(WithProblems, ReportDisplay):
     """The result of a test restore. The verdict is `ok`.
 
@@ -221,7 +222,7 @@ class DrillResult(WithProblems, ReportDisplay):
         return PrintableReport("Test restore", (fields,), self._omit_risks())
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecordedRevisionRange:
     """A range of revisions that `Repository.record` has recorded without a gap.
 
@@ -244,7 +245,7 @@ class RecordedRevisionRange:
     backup_names: tuple[str, ...]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RestorableRange:
     """Revisions and times of one cluster. Each revision and each whole second can be restored.
 
@@ -265,7 +266,7 @@ class RestorableRange:
     cluster_id: str | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class StoredHistory:
     """The life of a cluster between two restores. Another timeline can have other data at the same revisions.
 
@@ -291,7 +292,7 @@ class StoredHistory:
     parent_revision: int | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RecordingGap:
     """A time that can't be restored from the recorded changes.
 
@@ -310,7 +311,7 @@ class RecordingGap:
     revisions: tuple[int, int] | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DamagedChangeFile:
     """A file with recorded changes that is corrupt, or can't be read.
 
@@ -325,7 +326,7 @@ class DamagedChangeFile:
     has_copy: bool
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class BackupList(WithNamedWarnings, TabularReport):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
@@ -440,7 +441,7 @@ class BackupList(WithNamedWarnings, TabularReport):
         return PrintableReport("Backups", tuple(blocks), (*damage, *self.warnings))
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RepositoryAlarm:
     """A problem with the backups in a repository.
 
@@ -453,7 +454,7 @@ class RepositoryAlarm:
     message: str
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RepositoryCheck(WithNamedWarnings, TabularReport):
     """The result of checking a repository. The verdict is `ok`.
 
@@ -540,7 +541,7 @@ class RepositoryCheck(WithNamedWarnings, TabularReport):
         return PrintableReport("Repository", (*blocks, FieldList(pairs)), self.warnings)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PruneDecision:
     """A backup, and the rules that keep it.
 
@@ -568,7 +569,7 @@ class PruneDecision:
         return str(self.backup.path)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PruneReport(WithNamedWarnings, TabularReport):
     """The backups that were kept and deleted, or the plan if `dry_run` was set.
 

@@ -1,10 +1,10 @@
 """The result of `restore`, and the inspection of a data directory without a running server."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import (
     format_bytes,
     format_count,
@@ -21,7 +21,7 @@ from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.salvage import Salvage
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RewrittenDatabase:
     """The size and content of a database that a restore has rewritten.
 
@@ -43,7 +43,7 @@ class RewrittenDatabase:
     database_size: int
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class LeasedKeys:
     """Restored keys with a lease. They belong to clients, and can be their locks.
 
@@ -64,7 +64,7 @@ def leased_fields(leased: Iterable[LeasedKeys]) -> list[tuple[str, object]]:
     ]
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RestoreReport(WithProblems, TabularReport):
     """The result of a restore, or the plan if `dry_run` was set.
 
@@ -164,7 +164,7 @@ class RestoreReport(WithProblems, TabularReport):
         return PrintableReport("Restore", (FieldList(pairs), plan), self.warnings)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DataDirInspection(TabularReport):
     """The state of a member, read from its data directory without a running server.
 

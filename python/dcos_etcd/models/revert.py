@@ -2,9 +2,9 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.frames import rows_frame, table_frame
 from dcos_etcd._base.output.options import either, option
@@ -52,7 +52,7 @@ _DISKS = ("persistentvolumes", "persistentvolumeclaims")
 _MAX_NAMED = 5
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RevertStep:
     """What `revert` does with one key or Kubernetes object.
 
@@ -89,7 +89,7 @@ class RevertStep:
     code: Code = ""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class NearbyChanges:
     """Changes that `revert` does not undo, although they can belong to the same mistake as the chosen ones.
 
@@ -110,7 +110,7 @@ class NearbyChanges:
     revert: str = ""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RevertReport(WithProblems, ReportDisplay):
     """The result of `RevertPlan.apply`.
 

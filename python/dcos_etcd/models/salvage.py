@@ -1,10 +1,11 @@
 """The report of a salvage."""
 
-from dataclasses import dataclass
 from typing import Literal
 
+from dcos_etcd._base.model import model
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+
+@model
 class Salvage:
     """How the data of a corrupt member was saved, and what it lacks.
 

@@ -1,9 +1,10 @@
 """How etcd is set up on a machine."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd.models.arguments import Tls
 
 Kind = Literal[
@@ -12,7 +13,7 @@ Kind = Literal[
 ]  # fmt: skip
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class PeerSetup:
     """How a member listens, and connects to the other members.
 
@@ -43,7 +44,7 @@ class PeerSetup:
     joins: bool = False
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class MemberSetup:
     """The settings with which the etcd member of a machine starts. All paths are on the host, not in a container.
 

@@ -1,11 +1,12 @@
 """The results of `backup`, `verify` and `status`, and the manifest of an archive."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import (
     format_bytes,
     format_count,
@@ -39,7 +40,7 @@ _FORMAT_DESCRIPTIONS = {
 }
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class SnapshotStatus(WithProblems, ReportDisplay):
     """The values that `etcdutl snapshot status` prints.
 
@@ -71,7 +72,7 @@ class SnapshotStatus(WithProblems, ReportDisplay):
         return PrintableReport("Snapshot status", (table,))
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class DatabaseCheck:
     """What a backup has found when it checked all pages and entries of its database, before any encryption.
 
@@ -92,7 +93,7 @@ class DatabaseCheck:
         return f"{self.verdict}, {format_count(self.key_count, 'key')} at revision {self.revision}"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class IncludedSummary:
     """What the manifest says about the included files. Their paths are encrypted, and `files` lists them.
 
@@ -116,7 +117,7 @@ class IncludedSummary:
         return "; ".join(parts)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class BackupManifest:
     """The manifest of an archive: where, when and how the backup was made.
 
@@ -158,7 +159,7 @@ class BackupManifest:
     included: IncludedSummary | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class SkippedEndpoint:
     """An endpoint that a backup did not use.
 
@@ -176,7 +177,7 @@ def describe_holds(reasons: Iterable[str]) -> str:
     return ", and ".join(HOLD_DESCRIPTIONS[reason] for reason in reasons)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class BackupReport(WithNamedWarnings, TabularReport):
     """The result of a backup.
 
@@ -258,7 +259,7 @@ class BackupReport(WithNamedWarnings, TabularReport):
         return PrintableReport("Backup", (FieldList(pairs),), self.warnings)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class VerifyReport(WithProblems, ReportDisplay):
     """The result of `verify` for a snapshot without defects.
 

@@ -2,9 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
@@ -16,7 +16,7 @@ from dcos_etcd.models.repository import StoredBackup
 _PASSED = {"content": "valid", "hash": "unchanged (hash only)", "nothing": "not checked"}
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class VerifiedBackup:
     """The result of `Repository.verify` for one backup.
 
@@ -43,7 +43,7 @@ class VerifiedBackup:
         return "corrupt" if self.corrupt else "failed"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class RepositoryVerification(WithProblems, TabularReport):
     """The result of `Repository.verify`. The verdict is `ok`.
 

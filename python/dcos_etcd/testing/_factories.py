@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.snapshots import make_snapshot
 
@@ -23,7 +24,7 @@ LOG_LEVEL = "info"
 """The log level of the servers. The log is shown for failed tests."""
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class ClusterFactory:
     """Creates clusters that are closed when its fixture ends: `etcd_cluster` or `etcd_session_cluster`."""
 
@@ -72,7 +73,7 @@ class ClusterFactory:
             cluster.close()
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class SnapshotFactory:
     """Creates snapshot files from keys, without a server. This is the class of the fixture `etcd_snapshot`."""
 
@@ -89,7 +90,7 @@ class SnapshotFactory:
         return path
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class RestoredFactory:
     """Starts clusters from snapshots and closes them after the test. This is the class of `restored_etcd`."""
 
@@ -120,7 +121,7 @@ class RestoredFactory:
         return cluster
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class SharedClusters:
     """Clusters that all tests of a session share. They are reset for each test."""
 

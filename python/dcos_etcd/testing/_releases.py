@@ -2,8 +2,8 @@
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dcos_etcd._base.model import model
 from dcos_etcd._servers.binaries import BinariesNotFoundError, EtcdBinaries
 
 ALL = "all"
@@ -13,7 +13,7 @@ LINES = "lines"
 """The value of `--etcd-version` for the newest installed release of each line."""
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class ReleaseChoice:
     """A release to run a test with, or the reason why there is none.
 
@@ -30,7 +30,7 @@ class ReleaseChoice:
     skipped: bool = False
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Releases:
     """The installed etcd releases, as selected by the options. This is the class of the fixture `etcd_releases`.
 

@@ -4,8 +4,9 @@ Names in a report come from a cluster or an archive, so each output format must 
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Literal
+
+from dcos_etcd._base.model import model
 
 Highlight = Literal["plain", "good", "info", "warning", "critical"]
 
@@ -76,7 +77,7 @@ class ReportTable:
 ReportBlock = FieldList | ReportTable
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class PrintableReport:
     """A report as field lists and tables, which can be printed as text or HTML.
 

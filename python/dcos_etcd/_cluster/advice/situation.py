@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, UserFlags, hosts_flag
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._cluster.judge.copies import Gap
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 AGAIN = AdviceStep(kind="sentence", text="Then run this diagnosis again.")
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class Situation:
     """One diagnosis.
 

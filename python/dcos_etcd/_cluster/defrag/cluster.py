@@ -1,10 +1,10 @@
 """The requests of a defragmentation, each to one member."""
 
 import copy
-from dataclasses import dataclass
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._calls.arguments import ClusterAccess, StrPath, core_path
 from dcos_etcd._calls.tasks import run_quietly, run_raw
@@ -18,7 +18,7 @@ DIAGNOSE = Command(PROGRAM, "diagnostic", Need.CLUSTER)
 _SHOWN_PREFIXES = 5
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Space:
     """As `Space` in the core."""
 
@@ -31,7 +31,7 @@ class Space:
     peers: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Cluster:
     """`timeout` is the timeout for a compaction or a defragmentation of one member."""
 

@@ -3,10 +3,11 @@
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
@@ -34,7 +35,7 @@ _SILENT = ("member-unreachable", "member-unstarted", "endpoint-unreachable", "na
 """The critical findings about a member that does not answer here, while the others may serve."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Request:
     """The checked arguments of `defrag`. `shown` is an earlier plan that a person has confirmed."""
 
@@ -48,7 +49,7 @@ class Request:
         return self.member in (None, member.name, member.id)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Plan:
     """What the work needs beyond its report.
 

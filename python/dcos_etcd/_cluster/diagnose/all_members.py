@@ -2,10 +2,11 @@
 
 import socket
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Unpack
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, name_members_option, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import to_list, to_seconds
@@ -40,7 +41,7 @@ from dcos_etcd.models.advice import (
 from dcos_etcd.models.diagnosis import LATER
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class _Request:
     hosts: list[str] | None
     without: list[str]

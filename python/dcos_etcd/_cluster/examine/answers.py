@@ -1,10 +1,11 @@
 """Asks a cluster at its client URLs, through the core."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import USER_FLAGS, Command, Need, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from dcos_etcd._core_types import DiagnosisResult
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class DiagnosisTask[R](Task[R]):
     """A diagnosis of the core, and then the requests to the members that it has found only by an open peer port."""
 

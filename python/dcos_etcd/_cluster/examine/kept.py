@@ -4,9 +4,9 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from dcos_etcd import _core
-from dcos_etcd._commands import read
 from dcos_etcd._machine import separate_wal
 from dcos_etcd.exceptions import EtcdError
+lazy from dcos_etcd._commands import read
 lazy from dcos_etcd.models import MemberSetup
 
 MAX_IDLE = 10.0

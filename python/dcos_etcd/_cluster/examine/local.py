@@ -2,12 +2,13 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
@@ -41,7 +42,7 @@ _PATIENCE = 10.0
 _TIMEOUTS = ("dial_timeout", "command_timeout")
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Examination:
     """What one machine has found.
 

@@ -8,11 +8,11 @@ Whether a certificate has the address from which its member connects is checked 
 import errno
 import socket
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Literal
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._calls.waiting import open_pool
@@ -26,7 +26,7 @@ lazy from dcos_etcd.models import MemberSetup, PeerSetup
 _TIMEOUT = 5.0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Probe:
     """The answer at a peer URL. `Reach` in the core describes the values of `reach`."""
 
@@ -41,7 +41,7 @@ class Probe:
         return self.reach not in ("unreachable", "closed")
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Chains:
     """The peer certificates of a member, in hexadecimal DER. Empty if it has none, or if they are unknown."""
 
@@ -49,7 +49,7 @@ class Chains:
     client: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Peer:
     """Another member of the new cluster. `cluster_id` is that of its present data."""
 

@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.judge.evidence import (
     NOT_ASKED,
     Answer,
@@ -28,7 +29,7 @@ _LASTING_DEFECTS = ("database-missing", "wal-missing", "wal-behind-database")
 """The defects that a write in progress can't cause."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Details:
     """What the core reports about an endpoint, beyond its `EndpointFacts`."""
 
@@ -37,7 +38,7 @@ class Details:
     keys: Keys | None
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Answers:
     """The diagnosis of the core. `details` is by endpoint, and `subjects` has the member id of each finding."""
 

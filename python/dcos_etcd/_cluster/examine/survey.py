@@ -1,10 +1,11 @@
 """Looks at the member on this machine. Changes nothing."""
 
 import shutil
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._cluster.examine import login, sources
@@ -35,7 +36,7 @@ LATE_WRITES = (
 )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Status:
     """The answer of the member's etcd.
 
@@ -62,7 +63,7 @@ class Status:
         return self.leader is not None and self.leader == self.member_id
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Survey:
     """The state of a member.
 

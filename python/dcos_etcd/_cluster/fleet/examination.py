@@ -4,8 +4,8 @@
 
 from collections.abc import Sequence
 
-from dcos_etcd._cluster.examine.local import Examination
 from dcos_etcd._cluster.fleet.signatures import Call
+lazy from dcos_etcd._cluster.examine.local import Examination
 
 
 @Call

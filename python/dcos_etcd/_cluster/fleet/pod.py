@@ -3,9 +3,9 @@
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT, describe_untested
 from dcos_etcd._machine.discovery.machine import dig, dig_list
 from dcos_etcd._machine.hosting import ContainerState, Mount
@@ -22,7 +22,7 @@ _PASSING = ("emptyDir", "ephemeral")
 _HARMLESS_HOOK = re.compile(r"((/bin/)?(ba)?sh -c )?(/bin/)?sleep \d+s?")
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Pod:
     """The JSON of a pod."""
 

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from dcos_etcd._base import clock
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
@@ -17,7 +18,7 @@ _COMPARISONS = 3
 """Number of tries for a hash at a common revision, which a member may lack yet, or may have compacted already."""
 
 
-@dataclass(slots=True)
+@dataclass
 class Readiness:
     """The members that serve, and the reasons of the others.
 
@@ -32,7 +33,7 @@ class Readiness:
     may_have_led: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Proof:
     """The hash that the members have reported, and the reasons of those that have not."""
 

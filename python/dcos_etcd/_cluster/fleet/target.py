@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.model import model
 from dcos_etcd._machine.system import is_remote, resolve, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models._problems import make_risk
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _ANY_MACHINE = frozenset({"127.0.0.1", "127.0.1.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - nothing listens here
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class NamedCluster:
     """A cluster that has answered. `source` is the flag or the variable that names it."""
 

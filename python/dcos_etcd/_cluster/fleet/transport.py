@@ -7,10 +7,10 @@ import shlex
 import socket
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import PurePath
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import option
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import AdviceStep, Finding
@@ -71,7 +71,7 @@ def split_command(name: str, command: str | Sequence[str] | None) -> tuple[str, 
     return words
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Transport:
     """The words of `--ssh` and `--remote-command`. Empty means the default. `Runtime` has the same methods."""
 

@@ -4,14 +4,14 @@ A quorum proves nothing about this, because a member that has lost its data vote
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Keys, Log, Unknown
 from dcos_etcd.models import HashKv
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Gap:
     """Writes that one copy has, and another lacks.
 

@@ -4,13 +4,13 @@ An agent sends these values to the coordinator, so a field that is added needs a
 """
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Literal, NoReturn
 
+from dcos_etcd._base.model import model
 from dcos_etcd.models import Finding, HashKv, Member
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Unknown:
     """Stands for a part that was not read, or could not be."""
 
@@ -32,7 +32,7 @@ Database = Literal["whole", "unchecked", "damaged", "deleted", "none"]
 """The pages of an `unchecked` one were not read. etcd still serves a `deleted` one. `none` has no log either."""
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Run:
     """Consecutive entries of one leader, as `Run` in the core. The term is 0 if it is unknown."""
 
@@ -50,7 +50,7 @@ class Run:
         return (self.first, self.mark) == (other.first, other.mark)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Log:
     """The raft log of a member, from its WAL. If the database is ahead of the WAL, it is the position of the database.
 
@@ -86,7 +86,7 @@ class Log:
         return next((run for run in reversed(self.runs) if run.first <= index <= run.last and run.term), None)
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Seen:
     """Entries in the log of a cluster."""
 
@@ -94,7 +94,7 @@ class Seen:
     run: Run
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Ids:
     """Who a member is, and whom it lists.
 
@@ -121,7 +121,7 @@ class Ids:
         return self.cluster == other.cluster and any(member.id == other.member for member in self.members)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Settings:
     """How the machine is set up.
 
@@ -138,7 +138,7 @@ class Settings:
     joins: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Keys:
     """Members with the same `group` have the same keys. `is_ahead` has more revisions after the same entries."""
 
@@ -146,7 +146,7 @@ class Keys:
     is_ahead: bool = False
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Elsewhere:
     """Data of a member that is not where its settings say.
 
@@ -169,7 +169,7 @@ class Elsewhere:
         return f"{self.path} has {'its WAL' if self.setting == 'wal-dir' else revision}, last written {self.written}"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+@model(eq=False)
 class Evidence:
     """One machine of the cluster.
 

@@ -1,8 +1,8 @@
 """Names what is wrong with each member. The names are the ids of findings."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge.copies import (
     Gap,
@@ -19,7 +19,7 @@ type Found = tuple[str, ...]
 """The id of a problem, and the facts that show it."""
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Problem:
     """What is wrong with a member, or with the whole cluster. With `quotes_state`, its state is in `evidence`."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids, Unknown
 
@@ -33,7 +33,7 @@ Assumption = Literal["as-shown", "intact", "new", "lost", "mistake", "wal-lost"]
 """
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Step:
     """One thing to do. The member of `back-up`, `recover` and `salvage` is the source of the data.
 
@@ -59,7 +59,7 @@ class Step:
     fallback: Step | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Case:
     """The steps of `verdict` follow each other. They are right only if the assumption about `members` holds."""
 
@@ -68,7 +68,7 @@ class Case:
     verdict: Verdict
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Verdict:
     """The judgment of a cluster.
 

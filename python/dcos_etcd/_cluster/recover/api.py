@@ -3,11 +3,12 @@
 import os
 import weakref
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Literal, Unpack
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
@@ -56,7 +57,7 @@ from dcos_etcd.models.recovery import (
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class RecoveryPlan(WithRisks, TabularReport):
     """A recovery for which all members were checked. The plan holds its data, so `apply` restores exactly this data.
 

@@ -10,6 +10,7 @@ from functools import partial
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, read_identities
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
@@ -27,14 +28,14 @@ if TYPE_CHECKING:
     from dcos_etcd._core_types import Data, MemberExportOptions, SnapshotExportOptions
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Holder:
     key: str
     lease: int
     value_crc: int
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class Export:
     """The data that the members get from an exported archive.
 
@@ -97,7 +98,7 @@ class Export:
         )
 
 
-@dataclass(kw_only=True, slots=True)
+@dataclass(kw_only=True)
 class ChosenData:
     """Verified data. Its archive is made only when it is needed.
 

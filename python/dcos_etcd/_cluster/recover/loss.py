@@ -1,8 +1,9 @@
 """Counts the revisions that a recovery or its undo drops. Revisions can be subtracted only within one timeline."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
 from dcos_etcd._cluster.recover import identity
@@ -13,7 +14,7 @@ lazy from dcos_etcd._cluster.judge.verdict import Verdict
 lazy from dcos_etcd._cluster.recover.export import Export
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Loss:
     """The number of lost revisions. `None` if too few logs were compared, or if `replaced` names another timeline."""
 

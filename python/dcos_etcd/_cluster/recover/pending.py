@@ -2,8 +2,9 @@
 
 import socket
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._cluster.examine.survey import LATE_WRITES, Survey
 from dcos_etcd._cluster.fleet import membership
@@ -22,7 +23,7 @@ from dcos_etcd.models._problems import make_problems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Pending:
     """An earlier recovery.
 

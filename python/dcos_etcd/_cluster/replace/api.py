@@ -1,10 +1,11 @@
 """`plan_replacement` and `replace_member`. `help(dcos_etcd)` describes their shared arguments."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Unpack
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -31,7 +32,7 @@ from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.recovery import RecoveryMember, ReplacementReport, WithRisks, recovery_table
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class ReplacementPlan(WithRisks, TabularReport):
     """The replacement of one member, for which all machines were checked.
 

@@ -3,12 +3,12 @@
 # mypy: disable-error-code="empty-body"
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.fleet.calls import Startup
 from dcos_etcd._cluster.fleet.signatures import Call, Signature
-from dcos_etcd._cluster.replace.seed import Seed
-from dcos_etcd.models import HashKv, Member, MemberSetup
+lazy from dcos_etcd._cluster.replace.seed import Seed
+lazy from dcos_etcd.models import HashKv, Member, MemberSetup
 
 
 class StepCall[**P, R](Signature[P, R]):
@@ -18,7 +18,7 @@ class StepCall[**P, R](Signature[P, R]):
     """
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class ExplainedStartup(Startup):
     """`cause` is the gravest line in the log of an etcd that does not answer."""
 

@@ -1,8 +1,9 @@
 """Refuses a replacement that would do harm, or is not needed. Changes nothing."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, etcdctl, hosts_flag, using
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._cluster.examine.local import to_flags
@@ -27,7 +28,7 @@ lazy from dcos_etcd._cluster.judge.verdict import Step, Verdict
 lazy from dcos_etcd._cluster.replace.finding import Request, Scene
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Checked:
     """A replacement that can be carried out.
 

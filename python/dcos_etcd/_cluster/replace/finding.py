@@ -1,8 +1,9 @@
 """Finds the machines of a replacement: those that serve the cluster, and the one that gets the new member."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.examine import sources
@@ -27,7 +28,7 @@ from dcos_etcd.models.advice import (
 )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Request:
     """The checked arguments of `plan_replacement`.
 
@@ -44,7 +45,7 @@ class Request:
     seeks_old_host: bool = True
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Scene:
     """The machines of a replacement.
 

@@ -1,8 +1,8 @@
 """Lets a replacement drop only the writes that a recovery or the operator has given up."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, hosts_flag
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.judge.copies import Gap, needs_consent
@@ -13,7 +13,7 @@ from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._cluster.replace.finding import Request, Scene
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Loss:
     """What the others lack of the writes of the old member.
 

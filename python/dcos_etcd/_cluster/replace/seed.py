@@ -2,10 +2,10 @@
 
 import tempfile
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.examine.survey import list_members, request_status
 from dcos_etcd._machine.data_dir import nearest_dir, read_data
 from dcos_etcd._machine.discovery.access import current_tls
@@ -15,7 +15,7 @@ from dcos_etcd.models import Member, MemberSetup, Progress
 lazy from dcos_etcd._commands.backup import backup
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Seed:
     """A position that the snapshot has reached, and the members at that position."""
 

@@ -1,11 +1,11 @@
 """Chooses the data that a drill tests, and the repository that stores the result."""
 
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import StrPath, core_path, is_repository, read_identities
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 NOT_STORED = "the result was not stored in the repository, so 'list' and 'check' do not show it: {}"
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Source:
     """The data that a test restore restores: a backup, or the recorded data of one point in time.
 

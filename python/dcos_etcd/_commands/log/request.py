@@ -1,10 +1,10 @@
 """The arguments of `log` that its commands repeat."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag, identity_flags, path_word
 from dcos_etcd._base.output.formats import encode_base64, escape_bytes, format_span, format_time, unescape_bytes
 
@@ -18,7 +18,7 @@ def to_time(millis: int | None) -> datetime | None:
     return None if millis is None else _EPOCH + timedelta(milliseconds=millis)
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Request:
     """What was listed.
 

@@ -3,11 +3,12 @@
 import os
 from collections.abc import Callable, Iterable
 from contextvars import copy_context
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Any, Unpack
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
 from dcos_etcd._base.output.formats import format_large_count, format_time
 from dcos_etcd._base.output.frames import table_frame
@@ -62,7 +63,7 @@ from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks
 TIMEOUT = 60
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class RevertPlan(WithProblems, ReportDisplay):
     """What undoes a span of changes. It shows no value of a Secret, and those of plain keys only on request.
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._commands.revert import fields
 from dcos_etcd.kubernetes._field import Field
@@ -25,7 +26,7 @@ DISKS = (CLAIMS, VOLUMES)
 _SIZE_AND_BINDING = (("spec", "claimRef"), ("spec", "volumeName"), ("spec", "resources"))
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+@model(eq=False)
 class Case:
     """An object that the span has created, changed or deleted.
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.model import model
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.request import Request, run_core
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _RECORDER_WAIT, _RECORDER_PAUSE = 6, 0.25
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class Changes:
     """The chosen changes of a repository or a backup.
 

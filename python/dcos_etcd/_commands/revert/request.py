@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._calls.tasks import run_raw
 
@@ -23,7 +23,7 @@ ETCD_FINDER: ContextVar[Callable[[ClusterAccess], ClusterAccess]] = ContextVar(
 """Completes the access to etcd when it is first needed. The command line then searches the member of its machine."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@model
 class Request:
     """What is undone, and where.
 

@@ -3,9 +3,10 @@
 A volume or claim gets its live value without the mark of the deletion. Any other object gets its stored value.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.put_back import PutBackPlan
@@ -20,7 +21,7 @@ from dcos_etcd.kubernetes._resources import Object
 lazy from dcos_etcd._commands.revert.casebook import Casebook
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Rescue:
     """The deletions that can be stopped.
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import fields, volumes
@@ -46,7 +47,7 @@ _CHANGED = "it was changed after the plan was made; run this again for a new pla
 _OUTDATED = "no rescue is safe, because its spec has changed, and its value in etcd is encrypted or no protobuf"
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class Scene:
     """The data and the live cluster.
 

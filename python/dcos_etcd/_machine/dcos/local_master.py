@@ -4,9 +4,9 @@ import ipaddress
 import json
 import subprocess
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import either
 from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.programs import run_program
@@ -32,7 +32,7 @@ MESOS_DNS = "http://127.0.0.1:8123/v1/hosts/master.mesos"
 _DETECT_IP_TIMEOUT = 30
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class LocalMaster:
     """The address and the settings of this DC/OS master.
 

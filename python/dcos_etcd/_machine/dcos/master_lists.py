@@ -33,10 +33,11 @@ import re
 import urllib.error
 import urllib.request
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls.arguments import to_list
 from dcos_etcd._calls.tasks import run_quietly
@@ -48,7 +49,7 @@ from dcos_etcd.models import DataDirInspection
 _MESOS_DNS_TIMEOUT = 10
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class MasterList:
     """The addresses of all masters, and their source.
 
@@ -104,7 +105,7 @@ def find_masters(
     return replace(found, warnings=tuple(warnings))
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class _MasterListSources:
     """The lists of masters from all sources. A list is `None` if its source is not available."""
 

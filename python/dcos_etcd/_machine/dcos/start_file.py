@@ -1,16 +1,16 @@
 """One file of the start script of a DC/OS master. `start_files` says how they are used."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.paths import sync_dir
 from dcos_etcd.exceptions import DcosError
 
 _MODE = 0o644
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class StartFile:
     """A file with its content in Latin-1, or with `None` if it does not exist. The journal stores these fields."""
 

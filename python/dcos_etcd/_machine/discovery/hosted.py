@@ -3,11 +3,12 @@
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import dropwhile
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.paths import exists
 from dcos_etcd._machine.data_dir import nearest_dir
 from dcos_etcd._machine.discovery import bitnami
@@ -29,7 +30,7 @@ _STATE_NAME = ".dcos-etcd"
 _MACHINE = Machine(Path("/"))
 
 
-@dataclass(frozen=True)
+@model(kw_only=False)
 class _WithCopies(Machine):
     """The files of the agent, and those that the coordinator has copied out of etcd's container."""
 

@@ -1,13 +1,15 @@
 """A command line with everything that its process inherits."""
 
 import posixpath
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from dcos_etcd._base.model import model
 
 UNKNOWN = "\0"
 """Stands for text that is only known at the start, such as `$(hostname)`. No real argument contains this character."""
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Launch:
     """How a program is started.
 

@@ -7,18 +7,18 @@ import os
 import posixpath
 import socket
 import stat
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
 
 _MAX_BYTES = 1 << 20
 _MAX_LINKS = 40
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Machine:
     """Reads files by the absolute paths that they have on the machine. A missing file is no error, others are."""
 

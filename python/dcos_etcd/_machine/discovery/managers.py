@@ -4,9 +4,10 @@ import errno
 import os
 import posixpath
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple
 
+from dcos_etcd._base.model import model
 from dcos_etcd._machine.discovery import rancher
 from dcos_etcd._machine.discovery.launch import Launch
 from dcos_etcd._machine.discovery.machine import Machine, unreadable
@@ -16,7 +17,7 @@ from dcos_etcd.models import MemberSetup, Tls
 from dcos_etcd.models.setup import Kind
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class _Manager:
     """A distribution. Paths are below `home`, unless they are absolute, and may be patterns. `|` means "or else".
 

@@ -2,9 +2,9 @@
 
 import os
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import NamedTuple
 
+from dcos_etcd._base.model import model
 from dcos_etcd._machine.discovery import units
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.settings import TRUE_WORDS, flatten_config, parse_flags
@@ -30,7 +30,7 @@ class _Setting(NamedTuple):
     place: str
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Server:
     """The settings of a server, of which a later one wins. `config` is the path of its main file."""
 

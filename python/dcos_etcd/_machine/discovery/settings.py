@@ -1,9 +1,9 @@
 """The settings of etcd: from its configuration file, or else from its flags and variables, or else its defaults."""
 
 import re
-from dataclasses import dataclass
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine, dig
 from dcos_etcd.exceptions import DiscoveryError
@@ -24,7 +24,7 @@ _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"
 _IN_SECTIONS = re.compile(r"(?:peer-)?(?:(?:client-)?(?:cert|key)-file|trusted-ca-file|auto-tls|client-cert-auth)")
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Settings:
     """The settings of one etcd, by the names of its flags.
 

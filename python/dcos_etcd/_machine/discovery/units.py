@@ -30,7 +30,7 @@ _PATTERN = "*etcd*.service"
 _SHOWN_COMMAND = re.compile(r"\{ path=(.*?) ; argv\[\]=(.*?) ; (?:ignore_errors|flags)=", re.DOTALL)
 
 
-@dataclass(kw_only=True, slots=True)
+@dataclass(kw_only=True)
 class Unit:
     """The settings of a service, with its drop-ins applied and its specifiers replaced.
 

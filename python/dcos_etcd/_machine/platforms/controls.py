@@ -1,10 +1,11 @@
 """What an examination sends along, so that commands for its machine can be written elsewhere."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._base.model import model
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+
+@model
 class Controls:
     """What the commands for one machine need.
 

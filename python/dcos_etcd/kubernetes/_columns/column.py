@@ -1,9 +1,10 @@
 """What a column is, and the formats that many kinds share."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 
+from dcos_etcd._base.model import model
 from dcos_etcd.kubernetes._field import Field
 
 Cell = str | int | float | bool | None
@@ -43,7 +44,7 @@ class Row(Field):
         return self.age(field)
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Column:
     """A column of a table.
 

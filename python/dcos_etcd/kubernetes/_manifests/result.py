@@ -2,9 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.frames import table_frame
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable, ShellLine
@@ -15,7 +15,7 @@ from dcos_etcd.kubernetes._tables import ObjectList
 from dcos_etcd.kubernetes._yaml import format_documents
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Omission:
     """An object that has no manifest.
 
@@ -32,7 +32,7 @@ class Omission:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Advice:
     """Something that the manifests alone do not bring back as it was.
 

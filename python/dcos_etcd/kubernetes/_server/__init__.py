@@ -6,11 +6,12 @@ versions, `reading` reads the objects, and `kubeconfig` owns the file with the s
 
 from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 lazy import secrets
 lazy import tempfile
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.paths import clean_local_path
 lazy from dcos_etcd._calls.arguments import StrPath
 lazy from dcos_etcd.kubernetes._server.kubeconfig import written
@@ -19,7 +20,7 @@ lazy from dcos_etcd.kubernetes._server.routes import Api
 lazy from dcos_etcd.kubernetes._store import Store
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Server:
     """A running server of `Cluster.serve`.
 

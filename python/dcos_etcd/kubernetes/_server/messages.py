@@ -3,9 +3,10 @@
 import json
 import re
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from http import HTTPStatus
 
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd.kubernetes._resources import Object
 
@@ -36,7 +37,7 @@ class StatusError(Exception):
         }
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Request:
     """A request that had the secret.
 
@@ -67,7 +68,7 @@ class Request:
         return int(text)
 
 
-@dataclass(frozen=True, slots=True)
+@model(kw_only=False)
 class Reply:
     """A reply in JSON.
 
