@@ -180,22 +180,21 @@ async def _apply(*args: Any, **kwargs: Any) -> object:  # noqa: ANN401 - see `_A
 apply: Final = cast("_Apply", _apply)
 
 
-@repository.name_methods
 class Repository(repository.RepositoryPath):
     """A directory or a bucket with all backups of a cluster, with coroutines as methods."""
 
     __slots__ = ()
 
-    backup: Final = repository.as_method(backup, repository.BACKUP_DOCUMENTATION)
-    plan_backup: Final = repository.as_method(plan_backup, repository.PLAN_DOCUMENTATION)
-    record: Final = repository.as_method(_make_async(record_changes_and_back_up_regularly))
-    list: Final = repository.as_method(_make_async(repository.list_backups))
-    check: Final = repository.as_method(_make_async(check_backups))
-    verify: Final = repository.as_method(_make_async(repository.verify_backups))
-    prune: Final = repository.as_method(_make_async(prune_backups))
-    pin: Final = repository.as_method(_make_async(repository.pin_backup))
-    unpin: Final = repository.as_method(_make_async(repository.unpin_backup))
-    log: Final = repository.as_method(log, repository.LOG_DOCUMENTATION)
-    drill: Final = repository.as_method(drill, repository.DRILL_DOCUMENTATION)
-    files: Final = repository.as_method(files, repository.FILES_DOCUMENTATION)
-    restore: Final = repository.as_method(restore, repository.RESTORE_DOCUMENTATION)
+    backup: Final = repository.as_method(lambda: backup, repository.BACKUP_DOCUMENTATION)
+    plan_backup: Final = repository.as_method(lambda: plan_backup, repository.PLAN_DOCUMENTATION)
+    record: Final = repository.as_method(lambda: _make_async(record_changes_and_back_up_regularly))
+    list: Final = repository.as_method(lambda: _make_async(repository.list_backups))
+    check: Final = repository.as_method(lambda: _make_async(check_backups))
+    verify: Final = repository.as_method(lambda: _make_async(repository.verify_backups))
+    prune: Final = repository.as_method(lambda: _make_async(prune_backups))
+    pin: Final = repository.as_method(lambda: _make_async(repository.pin_backup))
+    unpin: Final = repository.as_method(lambda: _make_async(repository.unpin_backup))
+    log: Final = repository.as_method(lambda: log, repository.LOG_DOCUMENTATION)
+    drill: Final = repository.as_method(lambda: drill, repository.DRILL_DOCUMENTATION)
+    files: Final = repository.as_method(lambda: files, repository.FILES_DOCUMENTATION)
+    restore: Final = repository.as_method(lambda: restore, repository.RESTORE_DOCUMENTATION)

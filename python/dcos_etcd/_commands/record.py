@@ -137,19 +137,3 @@ def as_context[**P](
 
     result = AbstractContextManager[None]
     return Described(record_in_background, lambda: read_signature(record).replace(return_annotation=result))
-
-
-BACKGROUND_DOC = """Record all changes of a cluster during a `with` block, for example in a test.
-
-The arguments are those of `record`. The block begins as soon as changes are recorded. At its end, the last
-changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
-in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
-
-`on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
-stops, and the end of the block raises the exception. It raises `UnsavedChangesError` if the last changes can't be
-saved. If the cluster was stopped or killed in the block, the changes that were received until then are saved, and
-the log has a warning: a write just before its end can be missing.
-
-Ten minutes after the block, `check` reports that changes are no longer recorded. The alert gives the name with which
-`accept` ends it.
-"""

@@ -1,9 +1,9 @@
 """Lists, verifies and pins the backups of a repository, and offers the other commands as its methods."""
 
-import inspect
 import os
 from collections.abc import Callable, Iterable
 from functools import wraps
+from types import MethodType
 from typing import TYPE_CHECKING, Concatenate, Final, cast
 
 from dcos_etcd import _core
@@ -26,21 +26,21 @@ from dcos_etcd._calls.tasks import (
     make_blocking,
     model_task,
 )
-from dcos_etcd._commands import read
-from dcos_etcd._commands.backup import backup, plan_backup
-from dcos_etcd._commands.check import check_backups
-from dcos_etcd._commands.drill.api import drill
-from dcos_etcd._commands.files import files
-from dcos_etcd._commands.log.api import log
-from dcos_etcd._commands.prune import prune_backups
-from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
-from dcos_etcd._commands.restore import restore
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Access, BackupList, RepositoryVerification, StoredBackup
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
+lazy from dcos_etcd._commands import read
+lazy from dcos_etcd._commands.backup import backup, plan_backup
+lazy from dcos_etcd._commands.check import check_backups
+lazy from dcos_etcd._commands.drill.api import drill
+lazy from dcos_etcd._commands.files import files
+lazy from dcos_etcd._commands.log.api import log
+lazy from dcos_etcd._commands.prune import prune_backups
+lazy from dcos_etcd._commands.record import as_context, record_changes_and_back_up_regularly
+lazy from dcos_etcd._commands.restore import restore
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
@@ -100,40 +100,53 @@ class RepositoryPath:
 
 
 def as_method[**P, R](
-    function: Callable[Concatenate[StrPath, P], R], documentation: str | None = None
+    load: Callable[[], Callable[Concatenate[StrPath, P], R]], documentation: str | None = None
 ) -> Callable[Concatenate[RepositoryPath, P], R]:
     """Turn a function whose first argument is a path into a method that passes its repository.
 
-    The method has the documentation of the function, unless `documentation` replaces it.
+    `load` returns the function. It is called at the first use of the method, so that no other module is imported. The
+    method has the documentation of the function, unless `documentation` replaces it.
     """
-
-    @wraps(function)
-    @hide_frames
-    def method(repository: RepositoryPath, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
-        if args and method.__name__ in _CHOOSING_METHODS:
-            raise TypeError(
-                f"{method.__qualname__}() takes only keyword arguments; to name a backup, call "
-                f"dcos_etcd.{method.__name__}(backup, ...)"
-            )
-        return function(repository, *args, **kwargs)
-
-    method.__doc__ = documentation or function.__doc__
-    return method
+    return cast("Callable[Concatenate[RepositoryPath, P], R]", _LazyMethod(load, documentation))
 
 
-def name_methods[R](cls: type[R]) -> type[R]:
-    """Give the methods from `as_method` their public names, for `help`, pickles and errors."""
-    for name, method in vars(cls).items():
-        # A method with two names keeps the first.
-        if not inspect.isfunction(method) or "." in method.__qualname__:
-            continue
-        method.__name__, method.__qualname__, method.__module__ = name, f"{cls.__name__}.{name}", cls.__module__
+class _LazyMethod:
+    """Replaces itself with the method when it is first read."""
+
+    def __init__(self, load: Callable[[], Callable[..., object]], documentation: str | None) -> None:
+        self._load, self._documentation = load, documentation
+
+    def __set_name__(self, cls: type, name: str) -> None:
+        self._cls, self._name = cls, name
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        function, name = self._load(), self._name
+
+        @wraps(function)
+        @hide_frames
+        def method(repository: RepositoryPath, /, *args: object, **kwargs: object) -> object:
+            __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
+            if args and name in _CHOOSING_METHODS:
+                raise TypeError(
+                    f"{method.__qualname__}() takes only keyword arguments; to name a backup, call "
+                    f"dcos_etcd.{name}(backup, ...)"
+                )
+            return function(repository, *args, **kwargs)
+
+        # The public names are for `help`, pickles and errors.
+        method.__name__, method.__qualname__ = name, f"{self._cls.__name__}.{name}"
+        method.__module__, method.__doc__ = self._cls.__module__, self._documentation or function.__doc__
         # Python blames a wrong argument on the innermost function. A function such as `backup` is public itself.
-        innermost = inspect.unwrap(method)
+        innermost = _unwrap(method)
         if innermost.__name__ != name and "." not in innermost.__qualname__:
             innermost.__qualname__ = method.__qualname__
-    return cls
+        setattr(self._cls, name, method)
+        return method if instance is None else MethodType(method, instance)
+
+
+def _unwrap(function: Callable[..., object]) -> Callable[..., object]:
+    """`inspect` has this too, but takes a tenth of a short command to load."""
+    return _unwrap(function.__wrapped__) if hasattr(function, "__wrapped__") else function
 
 
 @make_blocking
@@ -232,6 +245,21 @@ def unpin_backup(path: StrPath, name: StrPath, *, dry_run: bool = False) -> Star
     return model_task(StoredBackup, _core.set_pin(core_path(path), os.fspath(name), None, dry_run=dry_run))
 
 
+_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
+
+The arguments are those of `record`. The block begins as soon as changes are recorded. At its end, the last
+changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
+in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
+
+`on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
+stops, and the end of the block raises the exception. It raises `UnsavedChangesError` if the last changes can't be
+saved. If the cluster was stopped or killed in the block, the changes that were received until then are saved, and
+the log has a warning: a write just before its end can be missing.
+
+Ten minutes after the block, `check` reports that changes are no longer recorded. The alert gives the name with which
+`accept` ends it.
+"""
+
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
 PLAN_DOCUMENTATION = "Check what `backup` would do, and write nothing. The arguments are those of `backup`."
 DRILL_DOCUMENTATION = "Test a restore. The arguments are those of `dcos_etcd.drill` after the path."
@@ -253,7 +281,6 @@ timeline has it too, the report has a warning with the value of `at` that select
 """
 
 
-@name_methods
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
@@ -270,20 +297,23 @@ class Repository(RepositoryPath):
 
     __slots__ = ()
 
-    backup: Final = as_method(backup, BACKUP_DOCUMENTATION)
-    plan_backup: Final = as_method(plan_backup, PLAN_DOCUMENTATION)
-    record: Final = as_method(record_changes_and_back_up_regularly)
-    list: Final = as_method(list_backups)
-    prune: Final = as_method(prune_backups)
-    pin: Final = as_method(pin_backup)
-    unpin: Final = as_method(unpin_backup)
-    check: Final = as_method(check_backups)
-    verify: Final = as_method(verify_backups)
-    log: Final = as_method(log, LOG_DOCUMENTATION)
-    drill: Final = as_method(drill, DRILL_DOCUMENTATION)
-    files: Final = as_method(files, FILES_DOCUMENTATION)
-    restore: Final = as_method(restore, RESTORE_DOCUMENTATION)
+    backup: Final = as_method(lambda: backup, BACKUP_DOCUMENTATION)
+    plan_backup: Final = as_method(lambda: plan_backup, PLAN_DOCUMENTATION)
+    record: Final = as_method(lambda: record_changes_and_back_up_regularly)
+    list: Final = as_method(lambda: list_backups)
+    prune: Final = as_method(lambda: prune_backups)
+    pin: Final = as_method(lambda: pin_backup)
+    unpin: Final = as_method(lambda: unpin_backup)
+    check: Final = as_method(lambda: check_backups)
+    verify: Final = as_method(lambda: verify_backups)
+    log: Final = as_method(lambda: log, LOG_DOCUMENTATION)
+    drill: Final = as_method(lambda: drill, DRILL_DOCUMENTATION)
+    files: Final = as_method(lambda: files, FILES_DOCUMENTATION)
+    restore: Final = as_method(lambda: restore, RESTORE_DOCUMENTATION)
     open: Final = as_method(
-        read.open, "Open the newest data for reading. The arguments are those of `dcos_etcd.open` after the path."
+        lambda: read.open,
+        "Open the newest data for reading. The arguments are those of `dcos_etcd.open` after the path.",
     )
-    record_in_background: Final = as_method(as_context(record_changes_and_back_up_regularly), BACKGROUND_DOC)
+    record_in_background: Final = as_method(
+        lambda: as_context(record_changes_and_back_up_regularly), _BACKGROUND_DOCUMENTATION
+    )

@@ -1,7 +1,6 @@
 """Runs one command of `dcos-etcdctl`, and turns errors and signals into an exit status."""
 
 import argparse
-import gc
 import os
 import signal
 import sys
@@ -47,16 +46,8 @@ lazy from dcos_etcd.cli._ping import ping_usage_error
 lazy from dcos_etcd.cli._risks import report_risks
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command and return its exit status.
-
-    Args:
-        arguments: The command line without the program name; `None` for `sys.argv`.
-    """
-    if arguments is None:
-        # The process is ours. With many keys, the usual threshold of 700 new objects costs a fifth of the time.
-        gc.set_threshold(50_000)
-        arguments = sys.argv[1:]
+def run(arguments: Sequence[str]) -> int:
+    """Run one command and return its exit status."""
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
@@ -68,8 +59,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run_to_end(arguments: Sequence[str]) -> int:
     OUTCOME.set(Outcome())
     try:
-        with ExitStack() as stack:
-            stack.enter_context(naming_flags())
+        with naming_flags(), ExitStack() as stack:
             status = _run(arguments, stack)
             _drain_stdout(status)
             for work in current_outcome().after_report:
@@ -161,7 +151,10 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
     A usage error is also reported to `--ping-url`.
     """
     try:
-        stack.enter_context(load_env_files(find_env_files(arguments)))
+        # `enter_context` would import `inspect`, which takes a tenth of a short command.
+        loaded = load_env_files(find_env_files(arguments))
+        loaded.__enter__()
+        stack.callback(loaded.__exit__, None, None, None)
         flags = _parse_with_settings(arguments)
         if flags.spec.confirms:
             choose_answer(flags)
@@ -189,9 +182,9 @@ def _parse_with_settings(arguments: Sequence[str]) -> argparse.Namespace:
     return flags
 
 
-@as_usage_error()
 def _check_settings() -> None:
-    SETTINGS.get().check()
+    with as_usage_error():
+        SETTINGS.get().check()
 
 
 @contextmanager

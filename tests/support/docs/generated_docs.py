@@ -295,6 +295,7 @@ def list_members(cls: type) -> dict[str, Any]:
     """Returns the public methods and properties. A method with several names appears under the first one."""
     members: dict[str, Any] = {}
     for base in list_own_classes(cls):
+        inspect.getmembers(base)  # a method of a repository is made at its first use
         for name, member in vars(base).items():
             is_shown = not name.startswith("_") or name in SPECIAL_METHODS
             is_code = inspect.isfunction(member) or isinstance(member, property | classmethod | staticmethod)

@@ -6,7 +6,7 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 import re
 from dataclasses import replace
 from datetime import UTC, datetime
-from html import escape
+lazy from html import escape
 
 from dcos_etcd import _core
 from dcos_etcd._base.notes import is_printed

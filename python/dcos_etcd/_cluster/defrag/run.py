@@ -9,10 +9,10 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.defrag.cluster import DIAGNOSE, Cluster
 from dcos_etcd._cluster.defrag.plan import Plan, list_voters
-from dcos_etcd._cluster.defrag.recorder import wait_for_recorder
-from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd.exceptions import DefragError
 from dcos_etcd.models import DefragMember, DefragProgress, DefragReport
+lazy from dcos_etcd._cluster.defrag.recorder import wait_for_recorder
+lazy from dcos_etcd._cluster.examine.survey import Status
 
 _ROOM = 0.9
 """The part of the quota up to which a database has room. The next writes would raise the alarm again above it."""

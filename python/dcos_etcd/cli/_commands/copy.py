@@ -66,10 +66,10 @@ def _is_service(flags: argparse.Namespace) -> bool:
     return flags.every is not None and not flags.dry_run
 
 
-@as_usage_error()
 def _read_original(flags: argparse.Namespace) -> dict[str, str]:
-    settings = env_file.read_env_files(flags.from_env_file, "--from-env-file")
-    settings.check()
+    with as_usage_error():
+        settings = env_file.read_env_files(flags.from_env_file, "--from-env-file")
+        settings.check()
     return settings.of_files
 
 

@@ -47,7 +47,6 @@ def default_repository() -> str:
         return str(SETTINGS.get().read_repository())
 
 
-@as_usage_error()
 def fill_keys(flags: argparse.Namespace) -> None:
     """Set `--identity` and `--include` for a command that has them."""
     if getattr(flags, "include", ()) is None:

@@ -12,7 +12,7 @@ lazy import textwrap
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls.arguments import check_text
-from dcos_etcd.cli._output import DONE, UsageError
+from dcos_etcd.cli._output import DONE, UsageError, as_usage_error
 from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
 from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
@@ -210,7 +210,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         raise
     is_filled = fill_path(flags, positionals)
     review_paths(flags, parser, skipped=positionals[0].dest if is_filled else None)
-    fill_keys(flags)
+    with as_usage_error():
+        fill_keys(flags)
     clean_paths(flags, parser)
     _check_texts(flags, parser)
     flags.warnings = [*given.warnings, *describe_ignored(command, parser.ignored_flags, flags)]
