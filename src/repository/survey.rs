@@ -84,10 +84,10 @@ impl<'a> Survey<'a> {
     ) -> Result<Self> {
         // The status is read first, because it is written after the files to which it refers.
         let list_backups = || Self::of_backups(repository, identities, now, progress);
-        let (status, survey) = together(|| repository.changes.read_status(), list_backups);
+        let (mut status, survey) = together(|| repository.changes.peek_status(), list_backups);
         let mut survey = survey?;
         if !survey.has_changes {
-            let files = survey.drills.list_during(&repository.drills, || repository.changes.list());
+            let files = survey.drills.list_during(&repository.drills, || repository.changes.list_after(&mut status));
             survey.use_changes(files?, status?);
         }
         Ok(survey)
@@ -317,10 +317,12 @@ impl<'a> Survey<'a> {
     pub fn add_changes(&mut self) -> Result<()> {
         if !self.has_changes {
             let Repository { changes, drills, .. } = &self.repository;
+            let (files, status) = self.drills.list_during(drills, || {
+                let mut status = changes.peek_status();
+                (changes.list_after(&mut status), status)
+            });
             // Without the status, more plans have a warning, but they choose the same data.
-            let (status, files) =
-                self.drills.list_during(drills, || (changes.read_status().ok().flatten(), changes.list()));
-            self.use_changes(files?, status);
+            self.use_changes(files?, status.ok().flatten());
         }
         Ok(())
     }

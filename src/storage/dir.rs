@@ -134,8 +134,7 @@ impl Dir {
     ///
     /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
     pub fn try_read(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        #[cfg(feature = "client")]
-        if self.0.as_remote().is_some_and(|dir| dir.lacks(name)) {
+        if self.is_known_to_lack(name) {
             return Ok(None);
         }
         match self.read(name) {
@@ -155,6 +154,16 @@ impl Dir {
         }
     }
 
+    /// Returns whether this command has just listed the directory in an object store, and has not found the file.
+    #[cfg_attr(not(feature = "client"), expect(unused_variables))]
+    pub fn is_known_to_lack(&self, name: &str) -> bool {
+        match self.0.place() {
+            Place::Local(_) => false,
+            #[cfg(feature = "client")]
+            Place::Remote(dir) => dir.lacks(name),
+        }
+    }
+
     /// Checks that the `read_len` bytes from [`read`](Self::read) were the whole file. Call this before the content
     /// counts as damaged: a proxy can cut an answer, and then announce the shorter length.
     #[cfg_attr(not(feature = "client"), expect(unused_variables))]
@@ -168,12 +177,16 @@ impl Dir {
 
     /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
     pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<serde_json::Result<T>>> {
-        let Some(text) = self.try_read(name)? else { return Ok(None) };
-        let parsed = Budget::for_file().parse_json(&text);
+        self.try_read(name)?.map(|text| self.parse_json(name, &text)).transpose()
+    }
+
+    /// Parses what [`Self::read`] has returned. The inner error means that the file is damaged.
+    pub fn parse_json<T: DeserializeOwned>(&self, name: &str, text: &[u8]) -> Result<serde_json::Result<T>> {
+        let parsed = Budget::for_file().parse_json(text);
         if parsed.is_err() {
             self.confirm_len(name, text.len())?;
         }
-        Ok(Some(parsed))
+        Ok(parsed)
     }
 
     /// Checks that a file, which must not be empty, can be read. Reads only its first byte.

@@ -29,7 +29,7 @@ mod nearby;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -242,6 +242,28 @@ impl ChangeLog {
     /// (the year 1970), so that `check` reports the status as too old.
     pub fn read_status(&self) -> Result<Option<RecordingStatus>> {
         Ok(self.dir.read_json(STATUS_FILE)?.map(serde_json::Result::unwrap_or_default))
+    }
+
+    /// Does the same as [`Self::read_status`], but does not confirm that the status is missing.
+    pub(super) fn peek_status(&self) -> Result<Option<RecordingStatus>> {
+        if self.dir.is_known_to_lack(STATUS_FILE) {
+            return Ok(None);
+        }
+        match self.dir.read(STATUS_FILE) {
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
+            text => self.dir.parse_json(STATUS_FILE, &text?).map(|status| Some(status.unwrap_or_default())),
+        }
+    }
+
+    /// Lists the change files after [`Self::peek_status`]. The listing confirms a missing status, which saves a request.
+    pub(super) fn list_after(&self, status: &mut Result<Option<RecordingStatus>>) -> Result<Vec<ListedChangeFile>> {
+        let files = self.dir.list()?;
+        if matches!(status, Ok(None)) && files.iter().any(|file| file.name == STATUS_FILE) {
+            self.dir.location().forget();
+            *status = self.read_status();
+            return self.list();
+        }
+        Ok(files.iter().filter_map(ListedChangeFile::parse).collect())
     }
 
     /// Deletes change files, see [`Dir::delete_all`].

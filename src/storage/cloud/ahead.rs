@@ -12,9 +12,13 @@ use object_store::ObjectMeta;
 
 use super::client::{ObjectClient, PendingRequest};
 use super::url::ObjectUrl;
+use crate::storage::SMALL_FILE_LEN;
 
-/// Maximum number of bytes that one read asks for.
+/// Number of bytes in a part of a large object.
 pub(super) const PART_LEN: u64 = 4 << 20;
+
+/// Size up to which an announced object is read with one request. A merged change file is full at 8 MiB.
+const MAX_WHOLE_LEN: u64 = 3 * PART_LEN;
 
 /// Maximum number of bytes that one [`ReadAhead`] has requested.
 const MAX_REQUESTED_LEN: u64 = 6 * PART_LEN;
@@ -28,9 +32,10 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The first `len` bytes of an object.
+    /// The first `len` bytes of an object, or fewer if these are too many for one request.
     pub(super) fn start(url: &ObjectUrl, len: u64) -> Self {
-        Self { url: url.clone(), range: 0..len.clamp(1, PART_LEN), seen: None }
+        let len = if len <= MAX_WHOLE_LEN { len.max(1) } else { SMALL_FILE_LEN };
+        Self { url: url.clone(), range: 0..len, seen: None }
     }
 
     fn len(&self) -> u64 {
