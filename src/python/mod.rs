@@ -109,7 +109,7 @@ mod _core {
     #[pymodule_export]
     use super::record::record_changes;
     #[pymodule_export]
-    use super::recover::{PyChosenData, export_member, export_snapshot};
+    use super::recover::{PyArrival, PyChosenData, export_member, export_snapshot};
     #[pymodule_export]
     use super::replace::{add_learner, promote_member, remove_member, stage_join};
     #[pymodule_export]

@@ -14,6 +14,7 @@ use super::results::{dict, fill_dict};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::facts::Member;
 use crate::commands::restore::{self, ChosenData, ExportOptions};
+use crate::storage::Arrival;
 
 /// The options that choose and open a snapshot, from a Python dictionary.
 #[derive(FromPyObject)]
@@ -22,6 +23,26 @@ struct SourceFromPython {
     at: Option<u64>,
     skip_hash_check: bool,
     identities: PyIdentities,
+}
+
+/// See [`Arrival`].
+#[pyclass(name = "Arrival", module = "dcos_etcd._core", frozen)]
+pub(super) struct PyArrival(Arc<Arrival>);
+
+#[pymethods]
+impl PyArrival {
+    #[new]
+    fn new(path: PathBuf) -> PyResult<Self> {
+        Ok(Self(Arrival::begin(&path)?))
+    }
+
+    fn add(&self, start: u64, end: u64) {
+        self.0.add(start..end);
+    }
+
+    fn end(&self) {
+        self.0.end();
+    }
 }
 
 /// See [`ChosenData`]. Its temporary files exist for as long as this object.

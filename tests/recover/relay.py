@@ -28,7 +28,7 @@ class Relay:
         """Wait for the test. Meanwhile, the side that waits for the message gets heartbeats."""
         with socket.socket(socket.AF_UNIX) as test:
             test.connect(self.address)
-            test.sendall(f"{self.host} {moment} {self.call}\n".encode())
+            test.sendall(f"{self.host} {moment}\n".encode())
             while not select.select([test], [], [], HEARTBEAT_INTERVAL)[0]:
                 waiting.write(b"\n")
                 waiting.flush()
@@ -44,10 +44,12 @@ class Relay:
                 # The agent of a container sends calls too, which are part of the coordinator's call.
                 is_coordinator = source is sys.stdin.buffer
                 if is_coordinator and "call" in message:
-                    self.call = message.get("step") or message["call"]
-                    self.ask("before", target)
+                    call = message.get("step") or message["call"]
+                    # A chunk has no answer, and is sent during another call.
+                    self.call = self.call if call == "receive" else call
+                    self.ask(f"before {call}", target)
                 elif not is_coordinator and message.keys() & {"result", "error"}:
-                    self.ask("after", target)
+                    self.ask(f"after {self.call}", target)
                 target.write(line + payload)
                 target.flush()
 

@@ -145,12 +145,13 @@ def test_full_disk_on_one_member(own_site: Site) -> None:
     fill_disk()
     refuse(site, [backup], member.ip, "not enough free space")
 
-    for call, text in (("receive", "No space left on device"), ("stage", "not enough space")):
+    # The transfer and the restore run together, so either can meet the full disk.
+    for call in ("receive", "stage"):
         filler.unlink()
         with site.untouched(), Coordinator(site, Point(call), backup) as coordinator:
             coordinator.wait_for(member.ip)
             fill_disk()
-            check_error(coordinator.finish(), member.ip, text, "nothing was changed")
+            check_error(coordinator.finish(), member.ip, "space", "nothing was changed")
         site.check_old()
 
 

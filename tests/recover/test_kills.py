@@ -10,7 +10,7 @@ from recover.sites import BACKUP, Site, check_error, list_sides, on_sites
 UNSEEN = [Point("lock"), Point("lock", 1), Point("claim"), Point("claim", 1), Point("open")]
 """The points at which no member has a journal."""
 
-STAGING = [Point("open", 1), Point("receive"), Point("receive", 1), Point("stage"), Point("stage", 1)]
+STAGING = [Point("open", 1), Point("receive"), Point("stage"), Point("stage", 1)]
 """The points at which a member lacks the new data."""
 
 SWITCHING = [Point(call, done) for call in ("begin", "stop", "exchange", "start", "finish") for done in (0, 1)]

@@ -1,6 +1,7 @@
 """An agent protects its member from a coordinator that makes calls out of order, and explains what it can't do."""
 
 import os
+import threading
 from contextlib import ExitStack, closing
 from unittest import mock
 
@@ -21,12 +22,13 @@ from support.waiting import TIMEOUT
 FULL_DISK = """
 import errno, types
 from dcos_etcd._cluster import agent
+from dcos_etcd._cluster.fleet import transfer
 
 def export_member(*_, **__):
     raise OSError(errno.ENOSPC, "No space left on device")
 
 agent.export_member = export_member
-agent.tempfile = types.SimpleNamespace(TemporaryFile=lambda dir: open("/dev/full", "wb"))
+transfer.os = types.SimpleNamespace(pwrite=export_member)
 """
 
 
@@ -47,7 +49,7 @@ def test_a_step_needs_the_lock_the_journal_and_its_file(single, host):
     with single.refuses("the machine has no journal of this recovery"):
         host.call(calls.stop)
     with single.refuses("no transfer has begun"):
-        host.call(session.receive, b"data")
+        host.call(session.received)
 
 
 @pytest.mark.parametrize(
@@ -73,23 +75,23 @@ def test_only_the_agent_that_has_exported_the_data_needs_no_transfer(single, hos
     draft = single.plan(from_member="a")._work.args[1]
     setup = draft.surveys["a"].setup
     host.lock(draft.recovery.id, "test")
-    assert host.call(calls.open, recovery=draft.recovery, setup=setup, reuses_export=True) is False
+    assert host.call(calls.open, recovery=draft.recovery, setup=setup, size=1, reuses_export=True) is False
 
     host.call(calls.export, setup=setup, changes=Rewrite())
     host.call(session.fetch, offset=0)
-    assert host.call(calls.open, recovery=draft.recovery, setup=setup, reuses_export=True) is True
+    assert host.call(calls.open, recovery=draft.recovery, setup=setup, size=1, reuses_export=True) is True
     assert host.call(calls.stage, revision=None, changes=Rewrite()).cluster_id
 
     # The export may be the base of another member's salvage, or the coordinator may be from an older release.
     host.call(calls.export, setup=setup, changes=Rewrite())
-    assert host.call(calls.open, recovery=draft.recovery, setup=setup) is False
-    assert host.call(session.fetch, offset=0) == b""
+    assert host.call(calls.open, recovery=draft.recovery, setup=setup, size=1) is False
+    assert host.call(session.fetch, offset=0) == b"\0"
 
 
 def test_the_old_data_is_not_deleted_as_if_it_were_staged(single, host):
     report = single.plan().apply()
     host.lock(report.id, "test")
-    host.call(shared_calls.expect, setup=host.call(calls.journal, recovery_id=None).setup)
+    host.call(shared_calls.expect, setup=host.call(calls.journal, recovery_id=None).setup, size=0)
 
     with single.refuses("new data can't be staged in the state done"):
         host.call(calls.stage, revision=None, changes=Rewrite())
@@ -103,14 +105,37 @@ def test_the_old_data_is_not_deleted_as_if_it_were_staged(single, host):
 def test_data_with_another_revision_than_planned_is_not_staged(single, tmp_path):
     later = tmp_path / "later.tar.zst"
     dcos_etcd.backup(later, **single.cluster.access)
-    plan, send = single.plan(), Host.send
+    plan = single.plan()
+
+    with later.open("rb") as file, single.refuses(f"does not contain revision {plan.new_revision}"):
+        plan._work.args[1].data.file = file
+        plan.apply()
+
+
+def test_the_stage_waits_for_data_that_is_sent_after_its_call(single):
+    post, is_called = Host._post, threading.Event()
+
+    def post_in_order(host, call, /, *args, **kwargs):
+        assert call.name != "receive" or is_called.wait(TIMEOUT)
+        post(host, call, *args, **kwargs)
+        if call.name == "stage":
+            is_called.set()
+
+    with mock.patch.object(Host, "_post", post_in_order):
+        assert single.plan().apply().outcome == "recovered"
+
+
+def test_a_failed_transfer_ends_the_stage_and_stops_no_member(single):
+    plan = single.plan()
 
     with (
-        later.open("rb") as file,
-        mock.patch.object(Host, "send", lambda host, _: send(host, file)),
-        single.refuses(f"does not contain revision {plan.new_revision}"),
+        mock.patch.object(Host, "_post_chunk", side_effect=OSError("unreadable")),
+        pytest.raises(OSError, match="unreadable"),
     ):
         plan.apply()
+
+    assert single.read() == ["live"]
+    assert single.plan().apply().outcome == "recovered"
 
 
 def test_a_full_disk_is_named_and_stops_no_member(single, tmp_path, monkeypatch):

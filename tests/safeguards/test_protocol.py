@@ -10,7 +10,7 @@ from dcos_etcd._cluster.fleet.wire import PROTOCOL
 from support.faults.agent_calls import answering, kill_at
 from support.signatures import SIGNATURES
 
-FINGERPRINTS = {2: "7fe583e4844e8759", 3: "4fc276a7b475a364"}
+FINGERPRINTS = {2: "7fe583e4844e8759", 3: "77c0ec497a6a9866"}
 """The calls and their types in each protocol. Never change the fingerprint of a released one."""
 
 

@@ -125,13 +125,12 @@ def test_a_wrong_host_ends_the_reading_of_the_backup(single):
 
 
 def test_a_changed_byte_in_the_sent_archive_stops_no_member(site):
-    def send(host, signature, *payload, call=Host.call, **arguments):
-        if (host.name, signature.name) == ("c", "receive"):
-            payload = (bytearray(payload[0]),)
-            payload[0][len(payload[0]) // 4] ^= 0xFF
-        return call(host, signature, *payload, **arguments)
+    def send(host, chunk, offset, post=Host._post_chunk):
+        changed = bytearray(chunk)
+        changed[len(chunk) // 4] ^= 0xFF if (host.name, offset) == ("c", 0) else 0
+        post(host, changed, offset)
 
-    with mock.patch.object(Host, "call", send), site.refuses("c: .*corrupt"):
+    with mock.patch.object(Host, "_post_chunk", send), site.refuses("c: .*corrupt"):
         site.plan().apply()
 
 

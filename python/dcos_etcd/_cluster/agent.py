@@ -6,10 +6,8 @@ A thread reads the connection, so that its end is noticed during a long step. Th
 import errno
 import os
 import queue
-import socket
 import tempfile
 import threading
-import traceback
 import warnings
 from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -17,31 +15,15 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import IO
-from urllib.parse import urlsplit
+lazy import socket
+lazy import traceback
+lazy from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._base.bugs import describe_bug
-from dcos_etcd._base.output.commands import using
-from dcos_etcd._calls.arguments import as_local_path
-from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import run_quietly, run_task
 from dcos_etcd._calls.waiting import pause
-from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.idle import LastSurvey, is_idle
 from dcos_etcd._cluster.examine.kept import MAX_IDLE, KeptKeys
-from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
-from dcos_etcd._cluster.examine.survey import (
-    Status,
-    Survey,
-    check_setup,
-    list_members,
-    local_access,
-    request_status,
-    take_survey,
-    to_log,
-)
 from dcos_etcd._cluster.fleet import calls, examination, session
-from dcos_etcd._cluster.fleet.relay import Relay
 from dcos_etcd._cluster.fleet.signatures import Handler
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
@@ -52,16 +34,37 @@ from dcos_etcd._cluster.fleet.wire import (
     choose_silence,
 )
 from dcos_etcd._cluster.recover import calls as recover_calls
-from dcos_etcd._cluster.recover import locks, lost_keys, past
-from dcos_etcd._cluster.recover.export import ChosenData, Export, Holder, export_member
-from dcos_etcd._cluster.recover.member import LocalMember, retire_learner
 from dcos_etcd._cluster.replace import calls as replace_calls
-from dcos_etcd._cluster.replace.seed import Seed, take_seed
-from dcos_etcd._cluster.replace.steps import Steps
-from dcos_etcd._machine import hosting, lock
-from dcos_etcd._machine.data_dir import inspect, nearest_dir
-from dcos_etcd._machine.discovery.api import discover_member
-from dcos_etcd._machine.discovery.hosted import (
+from dcos_etcd._machine.lock import SILENCE
+from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
+lazy from dcos_etcd._base.bugs import describe_bug
+lazy from dcos_etcd._base.output.commands import using
+lazy from dcos_etcd._calls.arguments import as_local_path
+lazy from dcos_etcd._calls.rewrite import Rewrite
+lazy from dcos_etcd._calls.tasks import run_quietly, run_task
+lazy from dcos_etcd._cluster.examine import peers
+lazy from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
+lazy from dcos_etcd._cluster.examine.survey import (
+    Status,
+    Survey,
+    check_setup,
+    list_members,
+    local_access,
+    request_status,
+    take_survey,
+    to_log,
+)
+lazy from dcos_etcd._cluster.fleet.relay import Relay
+lazy from dcos_etcd._cluster.fleet.transfer import Incoming
+lazy from dcos_etcd._cluster.recover import locks, lost_keys, past
+lazy from dcos_etcd._cluster.recover.export import ChosenData, Export, Holder, export_member
+lazy from dcos_etcd._cluster.recover.member import LocalMember, retire_learner
+lazy from dcos_etcd._cluster.replace.seed import Seed, take_seed
+lazy from dcos_etcd._cluster.replace.steps import Steps
+lazy from dcos_etcd._machine import hosting, lock
+lazy from dcos_etcd._machine.data_dir import inspect, nearest_dir
+lazy from dcos_etcd._machine.discovery.api import discover_member
+lazy from dcos_etcd._machine.discovery.hosted import (
     describe_hosted,
     find_login,
     find_public_url,
@@ -69,16 +72,14 @@ from dcos_etcd._machine.discovery.hosted import (
     list_client_flags,
     list_risks,
 )
-from dcos_etcd._machine.discovery.machine import Machine
-from dcos_etcd._machine.hosting import Container
-from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State, read_journal
-from dcos_etcd._machine.lock import SILENCE
-from dcos_etcd._machine.member_files import check_mounts, open_view
-from dcos_etcd._machine.platforms.registry import find_platform
-from dcos_etcd._machine.unfinished import find_unfinished
-from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
-from dcos_etcd.models import HashKv, Member, MemberSetup, Progress, Tls
-from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd._machine.hosting import Container
+lazy from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State, read_journal
+lazy from dcos_etcd._machine.member_files import check_mounts, open_view
+lazy from dcos_etcd._machine.platforms.registry import find_platform
+lazy from dcos_etcd._machine.unfinished import find_unfinished
+lazy from dcos_etcd.models import HashKv, Member, MemberSetup, Progress, Tls
+lazy from dcos_etcd.models._convert import build_model
 
 _PAUSE = 0.02
 
@@ -103,6 +104,7 @@ class Agent:
         self._member: LocalMember | None = None
         self._file: IO[bytes] | None = None
         self._file_dir: Path | None = None
+        self._incoming: Incoming | None = None
         self._chosen: ChosenData | None = None
         self._keys = KeptKeys()
         self._last_survey = LastSurvey()
@@ -118,6 +120,7 @@ class Agent:
             session.claim.bind(self.on_claim),
             session.fetch.bind(self.on_fetch),
             session.receive.bind(self.on_receive),
+            session.received.bind(self.on_received),
             calls.survey.bind(self.on_survey),
             calls.ask_peer.bind(self.on_ask_peer),
             calls.chains.bind(self.on_chains),
@@ -159,7 +162,7 @@ class Agent:
 
     def run(self) -> None:
         handlers = self.bind_calls()
-        threading.Thread(target=self._read, daemon=True).start()
+        threading.Thread(target=self._read, args=(handlers[session.receive.name],), daemon=True).start()
         while (call := self._next_call()) and not self._is_lost:
             arguments, payload = call
             if self._relay and arguments.get("call") == "data":
@@ -185,12 +188,18 @@ class Agent:
             self._keys.close()
             return self._calls.get()
 
-    def _read(self) -> None:
+    def _read(self, on_chunk: Handler) -> None:
         try:
             while True:
-                self._calls.put(self._channel.receive(self._touch_lock))
+                message, payload = self._channel.receive(self._touch_lock)
+                if message.get("call") == session.receive.name:
+                    on_chunk({"offset": message["offset"]}, payload)
+                else:
+                    self._calls.put((message, payload))
         except ChannelLostError, OSError:
             self._is_lost = True
+            if incoming := self._incoming:
+                incoming.close()
             self._calls.put(None)
 
     def _touch_lock(self) -> None:
@@ -373,8 +382,9 @@ class Agent:
         self._file = self._files.enter_context(file)
         return seed
 
-    def on_expect(self, setup: MemberSetup) -> None:
-        self._create_file(setup.data_dir)
+    def on_expect(self, setup: MemberSetup, size: int) -> None:
+        self._incoming = Incoming(self._create_file(setup.data_dir), size, setup.data_dir)
+        self._files.callback(self._incoming.close)
 
     def on_fetch(self, offset: int) -> bytes:
         if self._chosen is not None:
@@ -394,28 +404,37 @@ class Agent:
     def on_claim(self, coordinator: str) -> None:
         self._held_lock().claim(coordinator)
 
-    def on_open(self, recovery: Recovery, setup: MemberSetup, *, reuses_export: bool = False) -> bool:
+    def on_open(self, recovery: Recovery, setup: MemberSetup, size: int, *, reuses_export: bool = False) -> bool:
         self._held_lock()
         if self._member is None:
             self._member = LocalMember.create(recovery, setup)
         # After a lost connection, this is a new agent, which has no export.
         if reuses_export and self._chosen is not None:
             return True
-        self._create_file(self._member.journal.setup.data_dir)
+        self.on_expect(self._member.journal.setup, size)
         return False
 
-    def on_receive(self, chunk: bytes) -> None:
+    def on_receive(self, chunk: bytes, /, *, offset: int) -> None:
+        if incoming := self._incoming:
+            incoming.write(chunk, offset)
+
+    def on_received(self) -> None:
+        if self._incoming is None:
+            raise RecoveryError("no transfer has begun")
         try:
-            self._current_file().write(chunk)
-            self._current_file().flush()
-        except OSError as error:
+            self._incoming.wait(self._pause)
+        except RecoveryError:
             self._close_file()
-            raise RecoveryError(f"the new data can't be written to {self._file_dir}: {error.strerror}") from None
+            raise
 
     def on_stage(self, revision: int | None, changes: Rewrite) -> Staged:
         snapshot, options = self._current_path(), {"revision": revision, **changes.to_arguments()}
         try:
             return self._own_member().stage(snapshot, options, self._report)
+        except EtcdError, OSError:
+            if self._incoming is not None:
+                self._incoming.check()  # the restore shows only that the transfer has ended
+            raise
         finally:
             self._close_file()
 
@@ -538,7 +557,7 @@ class Agent:
         return f"/proc/self/fd/{self._current_file().fileno()}"
 
     def _close_file(self) -> None:
-        self._file = self._chosen = None
+        self._file = self._chosen = self._incoming = None
         with suppress(OSError):  # the disk is full, and the content is not needed
             self._files.close()
 

@@ -27,11 +27,11 @@ use super::tar_reader;
 use super::write_detector::WriteDetector;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::NoProgress;
-use crate::storage::Location;
 #[cfg(feature = "client")]
 use crate::storage::cloud::ObjectSource;
 use crate::storage::disk::open_trusted;
 use crate::storage::encryption::{DecryptedSource, Identities};
+use crate::storage::{Arrival, Location};
 
 /// An opened snapshot file whose format is known. The file is local or in an object store.
 pub struct SnapshotFile {
@@ -114,6 +114,9 @@ impl SnapshotFile {
         #[cfg(feature = "client")]
         if let Some(object) = location.as_remote() {
             return Self::open_source(path, Arc::new(ObjectSource::open(object)?), identities);
+        }
+        if let Some(arrival) = Arrival::find(path) {
+            return Self::open_source(path, arrival, identities);
         }
         // The state is read before the file is opened, because a write can change the length of the file.
         let write_detector = WriteDetector::new(path);

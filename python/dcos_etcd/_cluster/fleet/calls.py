@@ -3,16 +3,16 @@
 # mypy: disable-error-code="empty-body"
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
-from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
-from dcos_etcd._cluster.examine.survey import Status, Survey
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.fleet.signatures import Call
-from dcos_etcd._machine.hosting import Certificates
-from dcos_etcd.models import HashKv, MemberSetup
+lazy from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
+lazy from dcos_etcd._cluster.examine.survey import Status, Survey
+lazy from dcos_etcd._machine.hosting import Certificates
+lazy from dcos_etcd.models import HashKv, MemberSetup
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Startup:
     """The state of an etcd that was started. `has_failed` is true if it does not answer, and its service has failed."""
 
@@ -20,7 +20,7 @@ class Startup:
     has_failed: bool
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Forwarding:
     """The etcd to which an agent relays connections. It has `certificates` only if it uses TLS."""
 
@@ -49,8 +49,8 @@ def check_peers(*, setup: MemberSetup, others: tuple[Peer, ...]) -> list[str]:
 
 
 @Call
-def expect(*, setup: MemberSetup) -> None:
-    """Open a file for `receive`."""
+def expect(*, setup: MemberSetup, size: int) -> None:
+    """Open a file of so many bytes for `receive`."""
 
 
 @Call

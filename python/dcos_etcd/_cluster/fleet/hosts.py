@@ -7,26 +7,29 @@ import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import field
 from typing import IO, Literal, Self, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, UserFlags, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._calls.programs import wait_for_exit
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError, pause
 from dcos_etcd._cluster.fleet import session
+from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._cluster.fleet.target import NamedCluster, refuse_hosts
+from dcos_etcd._cluster.fleet.transfer import Outgoing, measure
 from dcos_etcd._cluster.fleet.transport import SSH_FAILED, Transport, is_refusal
-from dcos_etcd._cluster.fleet.wire import CHUNK_SIZE, PROTOCOL, Channel, ChannelLostError, choose_silence
+from dcos_etcd._cluster.fleet.wire import PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import RecoveryProgress
+from dcos_etcd.models import MemberSetup, RecoveryProgress
 
 Step: TypeAlias = Literal[
     "reading", "checking", "receiving", "staging", "stopping", "exchanging", "starting", "proving"
@@ -39,7 +42,7 @@ _GREETING_TIME = 60.0
 _EXIT_TIME = 2.0
 
 
-@dataclass(frozen=True, slots=True, repr=False)
+@model(kw_only=False, repr=False)
 class Access:
     """How the members are reached. `user` has the password for etcd, and `kept` is from `keep_connections`."""
 
@@ -110,6 +113,7 @@ class Host:
         self._access, self.caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
+        self._outgoing: Outgoing | None = None
         self._step: Step = "checking"
         self._lock: tuple[str, set[str]] | None = None
 
@@ -143,17 +147,16 @@ class Host:
 
     def call[**P, R](self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Send a call to the agent, and wait for its result."""
-        arguments, payload = call.write_arguments(*args, **kwargs)
-        self.channel.send({"call": call.name, **arguments}, payload)
+        self._post(call, *args, **kwargs)
         while True:
-            answer, data = self.channel.receive(self.caller.check, skip_text=call.name == session.hello.name)
+            answer, data = self.channel.receive(self._check, skip_text=call.name == session.hello.name)
             if "error" in answer:
                 for line in str(answer.get("traceback", "")).splitlines():
                     log.debug("agent", line)
                 raise RecoveryError(str(answer["error"]))
             if "result" in answer:
                 return call.read_result(answer["result"], data)
-            if "progress" in answer:
+            if "progress" in answer and not (self._outgoing and self._step == "receiving"):
                 self.report(self._step, *answer["progress"])
             if answer.get("call") == "control" and self._access.runtime:
                 try:
@@ -169,12 +172,36 @@ class Host:
             file.write(chunk)
         file.flush()
 
-    def send(self, file: IO[bytes]) -> None:
-        """Copy a file into the one that the last call has opened."""
-        size = os.fstat(file.fileno()).st_size
-        for offset in range(0, size, CHUNK_SIZE):
-            self.report("receiving", offset, size)
-            self.call(session.receive, os.pread(file.fileno(), CHUNK_SIZE, offset))
+    def send(self, file: IO[bytes], setup: MemberSetup) -> None:
+        """Copy a file to the agent, for its next call."""
+        self.call(expect, setup=setup, size=measure(file))
+        with self.sending(file, "receiving"):
+            self.call(session.received)
+
+    @contextmanager
+    def sending(self, file: IO[bytes], next_step: Step) -> Generator[None]:
+        """Copy a file into the one that the last call has opened, during the calls of the block."""
+
+        def report(done: int, size: int) -> None:
+            self.report(*(("receiving", done, size) if done < size else (next_step, 0, None)))
+
+        try:
+            with Outgoing(file, self._post_chunk, report) as self._outgoing:
+                yield
+        finally:
+            self._outgoing = None
+
+    def _post_chunk(self, chunk: bytes, offset: int) -> None:
+        self._post(session.receive, chunk, offset=offset)
+
+    def _post[**P, R](self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> None:
+        arguments, payload = call.write_arguments(*args, **kwargs)
+        self.channel.send({"call": call.name, **arguments}, payload)
+
+    def _check(self) -> None:
+        self.caller.check()
+        if self._outgoing is not None:
+            self._outgoing.check()
 
     def report(self, step: Step, done: int = 0, total: int | None = None) -> None:
         self._step = step

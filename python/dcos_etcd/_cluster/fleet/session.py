@@ -2,14 +2,13 @@
 
 # mypy: disable-error-code="empty-body"
 
-from dataclasses import dataclass
-
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.fleet.signatures import Call
-from dcos_etcd._machine.hosting import Container
-from dcos_etcd.models.problem import Problem
+lazy from dcos_etcd._machine.hosting import Container
+lazy from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+@model(repr=False)
 class Hosted:
     """What the agent of a container has found.
 
@@ -30,7 +29,7 @@ class Hosted:
     risks: tuple[Problem, ...] = ()
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Greeting:
     """All fields have defaults, so that the answer of an agent with another protocol can be read too."""
 
@@ -61,5 +60,10 @@ def fetch(*, offset: int) -> bytes:
 
 
 @Call
-def receive(chunk: bytes, /) -> None:
-    """Append a chunk to the agent's file."""
+def receive(chunk: bytes, /, *, offset: int) -> None:
+    """Write a chunk to the agent's file, even during another call. This call has no answer."""
+
+
+@Call
+def received() -> None:
+    """Wait until the agent's file is complete."""

@@ -2,16 +2,15 @@
 
 # mypy: disable-error-code="empty-body"
 
-from dataclasses import dataclass
-
-from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._base.model import model
 from dcos_etcd._cluster.fleet.signatures import Call
-from dcos_etcd._cluster.recover.export import Export, Holder
-from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State
-from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._calls.rewrite import Rewrite
+lazy from dcos_etcd._cluster.recover.export import Export, Holder
+lazy from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State
+lazy from dcos_etcd.models import MemberSetup
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class StopNeeds:
     """What decides whether and when a member is stopped."""
 
@@ -20,7 +19,7 @@ class StopNeeds:
     has_dependents: bool
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Past:
     """What the data of a member still has of an earlier revision.
 
@@ -64,8 +63,8 @@ def past(*, setup: MemberSetup, revision: int) -> Past | None:
 
 
 @Call
-def open(*, recovery: Recovery, setup: MemberSetup, reuses_export: bool = False) -> bool:  # noqa: A001 - the name on the wire
-    """Begin the journal, and open a file for `receive`.
+def open(*, recovery: Recovery, setup: MemberSetup, size: int, reuses_export: bool = False) -> bool:  # noqa: A001 - the name on the wire
+    """Begin the journal, and open a file of `size` bytes for `receive`.
 
     With `reuses_export`, returns true instead if the agent still has the file of its `export`.
     """
@@ -73,7 +72,7 @@ def open(*, recovery: Recovery, setup: MemberSetup, reuses_export: bool = False)
 
 @Call
 def stage(*, revision: int | None, changes: Rewrite) -> Staged:
-    """Restore the received file next to the old data."""
+    """Restore the file next to the old data, while it arrives."""
 
 
 @Call

@@ -4,6 +4,7 @@ A failure is undone without a question only while no client can have used the ne
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import NoReturn
 
 from dcos_etcd._cluster.examine.survey import LATE_WRITES, Survey
@@ -28,15 +29,18 @@ _PATIENCE = 5.0
 
 
 def stage(run: Run, draft: Draft) -> Staged:
-    """Send the data to all members, and restore it next to their old data. A failure removes it again."""
+    """Send the data to all members, which restore it next to their old data meanwhile. A failure removes it."""
+    size, revision = draft.data.measure(), draft.data.export.cut_revision
 
     def send(host: Host) -> Staged:
         setup = run.planned[host.name].setup
-        reuses_export = setup.name == run.recovery.survivor
-        if not host.call(calls.open, recovery=run.recovery, setup=setup, reuses_export=reuses_export):
-            host.send(draft.data.file)
-        host.report("staging")
-        return host.call(calls.stage, revision=draft.data.export.cut_revision, changes=draft.request.changes)
+        restore = partial(host.call, calls.stage, revision=revision, changes=draft.request.changes)
+        is_survivor = setup.name == run.recovery.survivor
+        if host.call(calls.open, recovery=run.recovery, setup=setup, size=size, reuses_export=is_survivor):
+            host.report("staging")
+            return restore()
+        with host.sending(draft.data.file, "staging"):
+            return restore()
 
     try:
         run.set_outcome("unfinished")

@@ -9,13 +9,13 @@ from functools import partial
 from typing import IO, Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.model import model
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import membership
-from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.surveys import ask_peer, check_peers, refuse_loopback, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
@@ -35,7 +35,7 @@ from dcos_etcd.models._problems import make_problems
 from dcos_etcd.models.problem import Problem
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@model
 class Request:
     """The checked arguments of a new recovery.
 
@@ -59,7 +59,7 @@ class Request:
     undoes: Undo | None = None
 
 
-@dataclass(kw_only=True, slots=True)
+@dataclass(kw_only=True)
 class Draft:
     """A new recovery that can be carried out.
 
@@ -326,8 +326,7 @@ class _Planner:
         def fetch(host: Host) -> Export:
             has_base = lender is not None
             if has_base:
-                host.call(expect, setup=survey.setup)
-                host.send(self._file)
+                host.send(self._file, survey.setup)
             host.report("reading")
             export = host.call(
                 calls.export,

@@ -11,7 +11,7 @@ from dcos_etcd._base.output.commands import DIAGNOSE, UserFlags, using
 from dcos_etcd._calls.waiting import Caller, pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet.access import advise_put_back
-from dcos_etcd._cluster.fleet.calls import expect, prove
+from dcos_etcd._cluster.fleet.calls import prove
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, Step, TakenOverError, describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.recheck import find_changed_fact
@@ -150,8 +150,7 @@ class _Run:
             seed = self._repeat(lambda host: self._fetch_seed(host, new, file))
 
             def join(host: Host) -> None:
-                host.call(expect, setup=setup)
-                host.send(file)
+                host.send(file, setup)
                 take_step(host, setup, calls.join, seed=seed, member_id=new.id, initial_cluster=initial_cluster)
 
             self._fleet.run([scene.host], join)
