@@ -38,6 +38,7 @@ __all__ = [
     "LATEST",
     "MANAGER",
     "OWN_TAINTS",
+    "Arrival",
     "Bridge",
     "ChosenData",
     "Differences",
@@ -174,6 +175,7 @@ __all__ = [
     "verify_backups",
     "verify_snapshot",
     "write_entries",
+    "write_sizes",
 ]
 
 __version__: str
@@ -190,6 +192,12 @@ _PathTimeAndIdentities: TypeAlias = tuple[_Source, int | None, Identities]
 
 @final
 class Identities: ...
+
+@final
+class Arrival:
+    def __new__(cls, path: str) -> Arrival: ...
+    def add(self, start: int, end: int) -> None: ...
+    def end(self) -> None: ...
 
 @final
 class Visit:
@@ -235,6 +243,7 @@ class PutBackPlan:
 class KeyCursor:
     def next_keys(self) -> list[bytes]: ...
     def next_entries(self) -> list[EntryFields]: ...
+    def next_sizes(self) -> list[tuple[bytes, int, int, int, int, int]]: ...
 
 @final
 class ChosenData:
@@ -344,10 +353,11 @@ class Differences:
 def is_kubernetes_value(key: bytes, value: bytes) -> bool: ...
 def write_entries(
     entries: Iterable[EntryFields],
-    ending: Literal["size", "value", "described", "nothing"],
+    ending: Literal["value", "described", "nothing"],
     describe: Callable[[EntryFields], str] | None,
     write: Callable[[str], object],
 ) -> None: ...
+def write_sizes(entries: Iterable[tuple[bytes, int, int, int, int, int]], write: Callable[[str], object]) -> None: ...
 def compare_key_spaces(
     a: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
     b: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
@@ -647,7 +657,13 @@ class KubernetesDecoder:
     def for_cluster(self, api_services: list[str]) -> KubernetesDecoder: ...
     def decode(self, key: bytes, value: bytes, revision: int, *, managed_fields: bool = True) -> KubernetesObject: ...
     def format_items(
-        self, entries: list[tuple[bytes, bytes, int]], style: Literal["json", "yaml"], *, managed_fields: bool
+        self,
+        entries: list[tuple[bytes, bytes, int]],
+        style: Literal["json", "yaml"],
+        *,
+        managed_fields: bool,
+        in_list: bool,
+        secrets: bool,
     ) -> list[str | None]: ...
 
 @final

@@ -10,6 +10,7 @@ use pyo3::pybacked::{PyBackedBytes, PyBackedStr};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
 
+use super::read::SizedEntry;
 use crate::commands::compare::KeyDifference;
 use crate::kubernetes::{Form, ObjectKey};
 use crate::snapshot::read::VersionDigest;
@@ -85,6 +86,12 @@ impl<'py> Lines<'py> {
         self.add_field(",\"lease\":", lease)
     }
 
+    fn begin_entry(&mut self, key: &[u8], revisions: [i64; 4]) -> io::Result<()> {
+        self.add_bytes("{\"key", key)?;
+        self.add(",");
+        self.add_revisions(revisions)
+    }
+
     /// Adds the fields of the JSON object that `describe` returns for an entry.
     fn add_described(&mut self, describe: &Bound<'py, PyAny>, entry: impl IntoPyObject<'py>) -> PyResult<()> {
         let object: PyBackedStr = describe.call1((entry,))?.extract()?;
@@ -138,7 +145,7 @@ pub(super) fn is_kubernetes_value(key: &[u8], value: &[u8]) -> bool {
     }
 }
 
-/// Writes a line for each entry. It ends with the `size` or the `value`, or is `described`, or has nothing more.
+/// Writes a line for each entry. It ends with the `value`, or is `described`, or has nothing more.
 ///
 /// `describe` gets the fields of an entry, and returns a JSON object. With `value`, it gets only Kubernetes values.
 #[pyfunction]
@@ -152,15 +159,26 @@ pub(super) fn write_entries<'py>(
         for entry in entries.try_iter()? {
             let entry = entry?;
             let (key, value, create_revision, mod_revision, version, lease): Entry = entry.extract()?;
-            lines.add_bytes("{\"key", &key)?;
-            lines.add(",");
-            lines.add_revisions([create_revision, mod_revision, version, lease])?;
+            lines.begin_entry(&key, [create_revision, mod_revision, version, lease])?;
             match (ending, &describe) {
-                ("size", _) => lines.add_field(",\"size\":", value.len())?,
                 ("value", _) if !is_kubernetes_value(&key, &value) => lines.add_bytes(",\"value", &value)?,
                 ("value" | "described", Some(describe)) => lines.add_described(describe, entry)?,
                 _ => {}
             }
+            lines.end_line()?;
+        }
+        Ok(())
+    })
+}
+
+/// Writes a line for each entry of `next_sizes`.
+#[pyfunction]
+pub(super) fn write_sizes<'py>(entries: &Bound<'py, PyAny>, write: Bound<'py, PyAny>) -> PyResult<()> {
+    Lines::collect(write, |lines| {
+        for entry in entries.try_iter()? {
+            let (key, size, create_revision, mod_revision, version, lease): SizedEntry = entry?.extract()?;
+            lines.begin_entry(&key, [create_revision, mod_revision, version, lease])?;
+            lines.add_field(",\"size\":", size)?;
             lines.end_line()?;
         }
         Ok(())

@@ -1,8 +1,6 @@
 //! The Python classes and functions that decode and print the objects of Kubernetes.
 
-use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::thread;
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
@@ -18,6 +16,7 @@ use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
 use crate::base::progress::UntilCancelled;
+use crate::base::threads::together;
 use crate::commands::files;
 use crate::kubernetes::{
     self, Backing, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
@@ -92,20 +91,23 @@ impl PyDecoder {
         decoded.map(PyObject).map_err(|failure| object_error(py, key, &failure))
     }
 
-    /// Decodes entries on several threads, and formats them as the items of a `List`. The result has `None` for an
-    /// object that needs a warning or can't be decoded.
-    #[pyo3(signature = (entries, style, *, managed_fields))]
+    /// Decodes entries on several threads, and formats them. The result has `None` for an object that needs a warning or
+    /// can't be decoded, and for a Secret unless `secrets` is true.
+    #[pyo3(signature = (entries, style, *, managed_fields, in_list, secrets))]
     fn format_items(
         &self,
         py: Python<'_>,
         entries: Vec<(PyBackedBytes, PyBackedBytes, i64)>,
         style: &str,
         managed_fields: bool,
+        in_list: bool,
+        secrets: bool,
     ) -> Vec<Option<String>> {
         let format = |(key, value, revision): &(PyBackedBytes, PyBackedBytes, i64)| {
             let found = self.0.decode_parts(key, value, *revision, managed_fields).ok()?;
             let is_quiet = found.unknown.is_empty() && found.version_warning().is_none();
-            is_quiet.then(|| print(&found.view(managed_fields), style, true).ok())?
+            let is_shown = secrets || found.kind() != "Secret";
+            (is_quiet && is_shown).then(|| print(&found.view(managed_fields), style, in_list).ok())?
         };
         py.detach(|| map_in_halves(&entries, format))
     }
@@ -115,14 +117,9 @@ impl PyDecoder {
 fn map_in_halves<T: Sync, U: Send>(items: &[T], convert: impl Fn(&T) -> U + Sync) -> Vec<U> {
     let (first, second) = items.split_at(items.len() / 2);
     let map = |half: &[T]| half.iter().map(&convert).collect::<Vec<_>>();
-    thread::scope(|scope| {
-        let other = thread::Builder::new().spawn_scoped(scope, || map(second));
-        let mut results = map(first);
-        results.extend(
-            other.map_or_else(|_| map(second), |other| other.join().unwrap_or_else(|panic| resume_unwind(panic))),
-        );
-        results
-    })
+    let (later, mut results) = together(|| map(second), || map(first));
+    results.extend(later);
+    results
 }
 
 fn object_error(py: Python<'_>, key: &[u8], failure: &Failure) -> PyErr {

@@ -83,7 +83,7 @@ mod _core {
     #[pymodule_export]
     use super::included::{list_included, read_included};
     #[pymodule_export]
-    use super::json_lines::{PyDifferences, is_kubernetes_value, write_entries};
+    use super::json_lines::{PyDifferences, is_kubernetes_value, write_entries, write_sizes};
     #[pymodule_export]
     use super::kubernetes::{
         PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, kubernetes_form, kubernetes_resources,

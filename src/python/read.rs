@@ -82,6 +82,9 @@ pub(super) struct PySnapshotReader {
     store: Mutex<Option<Arc<SnapshotReader>>>,
 }
 
+/// The fields of the Python class `Entry`, with the size of the value in its place.
+pub(super) type SizedEntry = (Vec<u8>, usize, i64, i64, i64, i64);
+
 /// A Python object that returns the keys of a range in batches.
 #[pyclass(name = "KeyCursor", module = "dcos_etcd._core")]
 pub(super) struct PyKeyCursor(KeyCursor);
@@ -423,6 +426,14 @@ impl PyKeyCursor {
     /// Returns the next keys with their values and revisions. An empty list means that there are no more keys.
     fn next_entries(&mut self, py: Python<'_>) -> Result<Vec<KeyVersion>> {
         py.detach(|| self.0.next_versions(&NoProgress))
+    }
+
+    /// Does the same as `next_entries`, but each entry has the size of its value in place of the value.
+    fn next_sizes(&mut self, py: Python<'_>) -> Result<Vec<SizedEntry>> {
+        let convert = |(entry, size): (KeyVersion, usize)| {
+            (entry.key, size, entry.create_revision, entry.mod_revision, entry.version, entry.lease)
+        };
+        Ok(py.detach(|| self.0.next_sizes(&NoProgress))?.into_iter().map(convert).collect())
     }
 
     /// Returns the next keys without their values. The keys come from the index, so no values are read. An empty list

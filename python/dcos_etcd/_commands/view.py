@@ -203,6 +203,14 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         cursors = [core.cursor(one, revision=chosen, limit=most, keys_only=keys_only) for one in ranges]
         return map(Entry._make, islice(_flatten(*(one.next_entries for one in cursors)), most))
 
+    def _list_sizes(
+        self, prefixes: Iterable[bytes], limit: int | None
+    ) -> Iterator[tuple[bytes, int, int, int, int, int]]:
+        """Do the same as `range`, with the size of each value in its place. No value is copied."""
+        ranges, core = _encode_ranges(prefixes, None, None), self._indexed()
+        cursors = [core.cursor(one, revision=self.revision, limit=limit, keys_only=True) for one in ranges]
+        return islice(_flatten(*(one.next_sizes for one in cursors)), limit)
+
     @hide_frames
     def history(self, key: Key) -> list[Entry]:
         """Return all versions of a key up to this revision, oldest first, including deletions.

@@ -1,8 +1,9 @@
 """Prints the Kubernetes objects among the values of `get` and `diff --values`."""
 
 import argparse
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
+from itertools import repeat
 from typing import Any
 
 from dcos_etcd import _core
@@ -68,6 +69,14 @@ class ValuePrinter:
         if value.content is None:
             return None, self._values.format_line(value) if self._values.is_hidden(value) else None
         return value.title, self._values.format_value(value)
+
+    def format_each(self, entries: Sequence[Entry]) -> Iterator[str | None]:
+        """Yield the second result of `describe` for each entry, and faster."""
+        if not any(_core.is_kubernetes_value(entry.key, entry.value) for entry in entries):
+            yield from repeat(None, len(entries))
+            return
+        for entry, text in zip(entries, self._values.format_many(entries), strict=True):
+            yield text or self.describe(entry)[1]
 
     def format_history(self, entries: Iterable[Entry]) -> Iterator[list[str] | None]:
         """Yield the lines for each version of a key: the name of a new object, or the fields that have changed."""

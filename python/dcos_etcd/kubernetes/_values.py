@@ -1,5 +1,6 @@
 """Decodes the values of single keys, in a snapshot that can have any other data too."""
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from dcos_etcd import _core
@@ -82,6 +83,14 @@ class Values:
             return self.format_yaml(value.content)
         return escape_text(value.native.format("yaml", managed_fields=False, in_list=False)).removesuffix("\n")
 
+    def format_many(self, entries: Sequence[Entry]) -> list[str | None]:
+        """Do the same as `format_value` on several cores. A value that needs a closer look gets `None`."""
+        stored = [(one.key, one.value if _is_plain(one) else b"", one.mod_revision) for one in entries]
+        texts = self._decoder.format_items(
+            stored, "yaml", managed_fields=False, in_list=False, secrets=self._show_secrets
+        )
+        return [text and escape_text(text).removesuffix("\n") for text in texts]
+
     def is_hidden(self, value: Value) -> bool:
         """Return whether the bytes of a value could show the content of a Secret, which was not asked for."""
         return not self._show_secrets and _secrets.reveals(value.entry.key, value.entry.value)
@@ -97,6 +106,13 @@ class Values:
         differences = _diff.compare(old, new, ignore=_diff.BOOKKEEPING)
         differences = differences or _diff.compare(old, new, ignore=[_diff.REVISION])
         return _diff.to_changes(old, new, differences, show_secrets=self._show_secrets)
+
+
+def _is_plain(entry: Entry) -> bool:
+    """Return whether a value is an object of an API server, and is not encrypted."""
+    form = _core.kubernetes_form(entry.value)
+    key = _core.parse_kubernetes_key(entry.key) if form in ("json", "cbor") else None
+    return form == "protobuf" or (key is not None and key["has_usual_root"] and _core.is_kubernetes_value(*entry[:2]))
 
 
 def format_cells(a: Entry | None, b: Entry | None) -> list[str | None]:

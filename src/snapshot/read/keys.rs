@@ -10,7 +10,6 @@
 //! ignores the table and builds the index. A backup contains the table only if every page of the bucket `key` was
 //! received without damage.
 
-use std::convert::identity;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -56,16 +55,24 @@ struct BatchLimits {
 
 impl From<&KeyBucketEntry<'_>> for KeyVersion {
     fn from(stored: &KeyBucketEntry<'_>) -> Self {
-        let kv = &stored.kv;
-        Self {
-            key: kv.key.to_vec(),
-            value: kv.value.to_vec(),
-            create_revision: kv.create_revision,
-            mod_revision: stored.mod_revision(),
-            version: kv.version,
-            lease: kv.lease,
-        }
+        Self { value: stored.kv.value.to_vec(), ..without_value(stored) }
     }
+}
+
+fn without_value(stored: &KeyBucketEntry<'_>) -> KeyVersion {
+    let kv = &stored.kv;
+    KeyVersion {
+        key: kv.key.to_vec(),
+        value: Vec::new(),
+        create_revision: kv.create_revision,
+        mod_revision: stored.mod_revision(),
+        version: kv.version,
+        lease: kv.lease,
+    }
+}
+
+fn with_value(stored: &KeyBucketEntry<'_>) -> KeyVersion {
+    stored.into()
 }
 
 /// Metadata of a key version, and the hash of its value. With digests, two key spaces can be compared without keeping
@@ -88,9 +95,15 @@ pub struct VersionDigest {
 
 impl From<&KeyVersion> for VersionDigest {
     fn from(entry: &KeyVersion) -> Self {
-        let sha256 = digest(&SHA256, &entry.value);
+        Self::new(entry, &entry.value)
+    }
+}
+
+impl VersionDigest {
+    fn new(entry: &KeyVersion, value: &[u8]) -> Self {
+        let sha256 = digest(&SHA256, value);
         Self {
-            size: entry.value.len() as u64,
+            size: value.len() as u64,
             create_revision: entry.create_revision,
             mod_revision: entry.mod_revision,
             version: entry.version,
@@ -140,12 +153,23 @@ impl KeyCursor {
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
     pub fn next_versions(&mut self, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
+        self.next_batch(progress, if self.keys_only { without_value } else { with_value })
+    }
+
+    /// Does the same as [`Self::next_versions`], but returns the size of each value in its place.
+    pub fn next_sizes(&mut self, progress: &dyn Progress) -> Result<Vec<(KeyVersion, usize)>> {
+        self.next_batch(progress, |stored| (without_value(stored), stored.kv.value.len()))
+    }
+
+    fn next_batch<T: Clone + Default>(
+        &mut self,
+        progress: &dyn Progress,
+        convert: fn(&KeyBucketEntry<'_>) -> T,
+    ) -> Result<Vec<T>> {
         // A small batch ends before its own first check, but many of them can be slow together.
         self.store.maybe_extract(progress)?;
         let (_, entries) = self.advance(self.batch_limits());
-        read_entries(&self.store, &self.index, &entries, progress, |row| {
-            if self.keys_only { KeyVersion { value: Vec::new(), ..row } } else { row }
-        })
+        read_entries(&self.store, &self.index, &entries, progress, convert)
     }
 
     /// Returns the next keys without their values. The keys come from the index, so the file is not read. The list is
@@ -165,8 +189,9 @@ impl KeyCursor {
     /// [`Error::Interrupted`](crate::Error::Interrupted).
     pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, VersionDigest)>> {
         let (_, entries) = self.advance(DIGEST_BATCH_LIMITS);
-        read_entries(&self.store, &self.index, &entries, progress, |row| {
-            let digest = VersionDigest::from(&row);
+        read_entries(&self.store, &self.index, &entries, progress, |stored| {
+            let row = without_value(stored);
+            let digest = VersionDigest::new(&row, stored.kv.value);
             (row.key, digest)
         })
     }
@@ -236,7 +261,7 @@ impl SnapshotReader {
         let revision = self.resolve_revision(revision)?;
         let index = self.ensure_index(progress)?;
         let entries = keys.filter_map(|key| index.live_entry(index.find_key_id(key)?, revision));
-        read_entries(self, &index, &entries.collect::<Vec<_>>(), progress, identity)
+        read_entries(self, &index, &entries.collect::<Vec<_>>(), progress, with_value)
     }
 
     /// Converts each key as it was at its own revision, in one pass. A key that did not exist then gives `None`.
@@ -260,7 +285,8 @@ impl SnapshotReader {
             entries.push(index.find_key_id(key).and_then(|id| index.live_entry(id, revision)));
         }
         let existing: Vec<_> = entries.iter().flatten().copied().collect();
-        let mut found = read_entries(self, &index, &existing, progress, |row| Some(convert(row)))?.into_iter();
+        let mut found =
+            read_entries(self, &index, &existing, progress, |stored| Some(convert(stored.into())))?.into_iter();
         Ok(entries.iter().map(|entry| entry.and_then(|_| found.next()?)).collect())
     }
 
@@ -284,7 +310,7 @@ impl SnapshotReader {
         let index = self.ensure_index(progress)?;
         let mut entries: Vec<_> = index.find_key_id(key).into_iter().flat_map(|id| index.versions(id)).collect();
         entries.reverse();
-        read_entries(self, &index, &entries, progress, identity)
+        read_entries(self, &index, &entries, progress, with_value)
     }
 
     /// Searches for `key` at `revision` in an archive. Reads only a few blocks.
@@ -345,7 +371,7 @@ fn read_entries<T: Clone + Default>(
     index: &KeyIndex,
     entries: &[EntryNumber],
     progress: &dyn Progress,
-    convert: impl Fn(KeyVersion) -> T,
+    convert: impl Fn(&KeyBucketEntry<'_>) -> T,
 ) -> Result<Vec<T>> {
     let mut rows = vec![T::default(); entries.len()];
     let mut read_progress = EntryReadProgress::new(store, progress);
@@ -369,7 +395,7 @@ fn read_entries<T: Clone + Default>(
                     return Err(store.entry_error(&element, Defect::new("revision-missing", message)));
                 }
                 if let Some(row) = rows.get_mut(*position) {
-                    *row = convert(KeyVersion::from(&stored));
+                    *row = convert(&stored);
                 }
                 rest = others;
             }

@@ -13,7 +13,7 @@ from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_text,
 from dcos_etcd._base.output.printable import FieldList
 from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd._commands import read
-from dcos_etcd.cli._entries import ENTRY_ROW, warn_no_keys, write_lines
+from dcos_etcd.cli._entries import ENTRY_ROW, split_batches, warn_no_keys, write_lines
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import (
     DONE,
@@ -163,7 +163,7 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
     with open_snapshot(flags) as snapshot:
         objects.use_included(snapshot._find_decoder)
         [prefix] = choose_prefixes([os.fsencode(flags.key)], snapshot)
-        entries = snapshot.range(prefix=prefix)
+        entries = snapshot.range(prefix=prefix, keys_only=flags.keys_only)
         if (first := next(entries, None)) is None:
             warn_no_keys(snapshot, [prefix])
             return DONE
@@ -171,17 +171,23 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
             ending: Literal["nothing", "value"] = "nothing" if flags.keys_only else "value"
             _core.write_entries(chain([first], entries), ending, objects.dump_fields, write_lines)
             return DONE
-        is_terminal = _is_terminal()
-        for entry in chain([first], entries):
-            if flags.print_value_only and is_terminal:
-                print(_format_value(objects.read_bytes(entry)))
-            elif flags.print_value_only:
-                _write_bytes(objects.read_bytes(entry) + b"\n")
-            elif flags.keys_only:
-                print(escape_bytes(entry.key))
-            else:
-                print(f"{escape_bytes(entry.key)}\n{objects.describe(entry)[1] or _format_value(entry.value)}")
+        for batch in split_batches(chain([first], entries)):
+            _print_batch(batch, flags, objects)
     return DONE
+
+
+def _print_batch(entries: list[Entry], flags: argparse.Namespace, objects: ValuePrinter) -> None:
+    if flags.print_value_only and _is_terminal():
+        for entry in entries:
+            print(_format_value(objects.read_bytes(entry)))
+    elif flags.print_value_only:
+        for entry in entries:
+            _write_bytes(objects.read_bytes(entry) + b"\n")
+    elif flags.keys_only:
+        print("\n".join(escape_bytes(entry.key) for entry in entries))
+    else:
+        pairs = zip(entries, objects.format_each(entries), strict=True)
+        print("\n".join(f"{escape_bytes(entry.key)}\n{text or _format_value(entry.value)}" for entry, text in pairs))
 
 
 def _is_terminal() -> bool:

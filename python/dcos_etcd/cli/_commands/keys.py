@@ -39,22 +39,19 @@ def _run(flags: argparse.Namespace) -> int:
     limit = check_integer("--limit", flags.limit) or None
     with open_snapshot(flags) as snapshot:
         prefixes = encode_prefixes(choose_prefixes(typed, snapshot) or b"")
-        entries = snapshot.range(prefix=prefixes, limit=limit, keys_only=flags.write_out == "simple")
+        entries = snapshot._list_sizes(prefixes, limit)
         first = next(entries, None)
         if first is None:
             warn_no_keys(snapshot, prefixes)
             return DONE
         if flags.write_out == "json":
-            _core.write_entries(chain([first], entries), "size", None, write_lines)
+            _core.write_sizes(chain([first], entries), write_lines)
             return DONE
         if flags.write_out == "table":
             print(ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "KEY"))
-        for entry in chain([first], entries):
-            if flags.write_out == "simple":
-                print(escape_bytes(entry.key))
-            else:
-                key = escape_bytes(entry.key)
-                print(ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), key))
+        for key, size, _, mod_revision, version, _ in chain([first], entries):
+            shown = escape_bytes(key)
+            print(shown if flags.write_out == "simple" else ENTRY_ROW.format(mod_revision, version, size, shown))
     return DONE
 
 

@@ -141,7 +141,9 @@ class Listing:
         flags, rest = self._flags, iter(entries)
         while batch := list(islice(rest, _BATCH)):
             stored = [(one.key, one.value, one.mod_revision) for one in batch]
-            texts = self._store.decoder.format_items(stored, flags.write_out, managed_fields=flags.show_managed_fields)
+            texts = self._store.decoder.format_items(
+                stored, flags.write_out, managed_fields=flags.show_managed_fields, in_list=True, secrets=True
+            )
             for entry, text in zip(batch, texts, strict=True):
                 yield from self._format(resource, [entry]) if text is None else [text]
 
