@@ -8,6 +8,7 @@ from __future__ import annotations
 import http.client
 import os
 import re
+import shutil
 import statistics
 import sys
 import time
@@ -19,7 +20,8 @@ from fill import key_name
 from report import Run, format_mib, format_table
 from runner import HERE, MeasurementError
 from support.etcd.gateway import GatewayError
-from support.machines.bed import Master
+from support.machines.bed import BACKUPS, Master
+from support.machines.hosts import TEMPORARY
 from support.terminal import QUESTION, open_dialog, remove_styles
 
 if TYPE_CHECKING:
@@ -30,6 +32,9 @@ if TYPE_CHECKING:
 START, BY_HAND, DCOS_STEPS = "start alone", "`restore` on each master, and the start", "stock DC/OS steps"
 RECOVER, ASK = "`recover --yes`", "`recover --ask`, answered at once"
 EMPTY, SURVIVOR = "`recover --yes`, empty disks", "`recover --from-member --yes`"
+COPYING = "`scp` of the archive to each master"
+
+DCOS_ARCHIVE = f"{BACKUPS}/etcd.tar.gz"
 
 PHASES = ("planning", "locking", "receiving", "staging", "stopping", "exchanging", "starting", "proving")
 """The first phase of `recover` begins with the command, the second with the printed plan, the others with a line."""
@@ -59,7 +64,7 @@ class Outage:
             EMPTY: partial(self.recover, EMPTY, "--yes"),
             SURVIVOR: partial(self.recover, SURVIVOR, "--from-member", self.masters[0].ip, "--yes"),
         }
-        self.bench.repeat([partial(self.measure, *way) for way in ways.items()])
+        self.bench.repeat([*(partial(self.measure, *way) for way in ways.items()), self.copy_archive])
         return self.report(list(ways))
 
     def measure(self, title: str, way: Callable[[], None]) -> None:
@@ -83,6 +88,19 @@ class Outage:
             self.bench.record(title, Run(time.perf_counter() - began))
             work.result()
         self.cluster.check(title, is_marked=title in (START, SURVIVOR))
+
+    def copy_archive(self) -> None:
+        """Record the first step of the procedure of DC/OS, which the other times lack: scp to all masters at once."""
+        workstation, target = self.cluster.workstation, f"{TEMPORARY}/copied.tar.gz"
+        shutil.copyfile(self.masters[0].host_path(DCOS_ARCHIVE), workstation.host_path(target))
+        os.sync()
+        began = time.perf_counter()
+        self.cluster.bed.run_on_each(
+            lambda master: workstation.machine.run_checked("scp", target, f"{master.ip}:{target}")
+        )
+        self.bench.record(COPYING, Run(time.perf_counter() - began))
+        for host in (workstation, *self.masters):
+            host.host_path(target).unlink()
 
     def recover(self, title: str, *flags: str) -> None:
         """Run `recover` on a terminal, and record its phases and its memory."""
@@ -118,16 +136,23 @@ class Outage:
 
     def report(self, titles: list[str]) -> str:
         """Return the tables."""
-        stock = self.bench[DCOS_STEPS].wall
-        times = {title: [run.wall for run in self.bench[title].runs] for title in titles}
+        stock, copying = self.bench[DCOS_STEPS].wall, self.bench[COPYING].wall
+        times = {title: [run.wall for run in self.bench[title].runs] for title in (*titles, COPYING)}
         times[f"{RECOVER}, its plan"] = [run[PHASES[0]] for run in self.phases[RECOVER]]
         ways = format_table(
-            ["cluster down", "median, s", "shortest, s", "longest, s", "share of the DC/OS steps"],
+            [
+                "cluster down",
+                "median, s",
+                "shortest, s",
+                "longest, s",
+                "share of the DC/OS steps",
+                "with their copying",
+            ],
             [
                 [
                     title,
                     *(f"{pick(runs):.2f}" for pick in (statistics.median, min, max)),
-                    f"{statistics.median(runs) / stock:.2f}",
+                    *(f"{statistics.median(runs) / total:.2f}" for total in (stock, stock + copying)),
                 ]
                 for title, runs in times.items()
             ],

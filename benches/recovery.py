@@ -26,11 +26,11 @@ import pytest
 from bench import PACK
 from dcos.machines import old_tool
 from fill import key_name
-from outage import Outage
+from outage import DCOS_ARCHIVE, Outage
 from report import Run, format_comparisons, format_mib, format_table
 from runner import HERE, Benchmark, MeasurementError, create_parser, open_benchmark, print_progress
 from support.etcd.gateway import Gateway, GatewayError, put_op
-from support.machines.bed import BACKUPS, DATA_DIR, DcosTestBed, Master
+from support.machines.bed import DATA_DIR, DcosTestBed, Master
 from support.machines.etcd_machines import ManagedMachine, ManagedMachines
 from support.machines.hosts import BUNDLE, TEMPORARY
 from support.waiting import wait_until
@@ -55,7 +55,6 @@ PUT_TIMEOUT = 0.5
 MARKER = b"/bench/after-the-backup"
 
 ARCHIVE = f"{TEMPORARY}/etcd.tar.zst"
-DCOS_ARCHIVE = f"{BACKUPS}/etcd.tar.gz"
 USAGE = "/var/log/usage"
 
 RECOVER, RESTART, DCOS_STEPS = "`recover`", "plain restart", "DC/OS steps"
