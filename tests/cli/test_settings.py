@@ -171,6 +171,7 @@ def test_a_remark_in_another_value_gets_one_warning(tmp_path, line):
         ('Environment="TZ=hunter2"', "remove Environment="),
         ("TMPDIR=/tmp # large", "the text after # is part of TMPDIR"),
         ("DCOS_ETCD_INCLUDE=/a\nDCOS_ETCD_INCLUDE=/b", "line 2 .* sets DCOS_ETCD_INCLUDE again"),
+        ("DCOS_ETCD_INCLUDE=/a\nDCOS_ETCD_INCLUDE=", "line 2 .* sets DCOS_ETCD_INCLUDE again"),
         ("REPOSITORY=/a\nDCOS_ETCD_REPOSITORY=/b", "sets DCOS_ETCD_REPOSITORY again"),
     ],
 )

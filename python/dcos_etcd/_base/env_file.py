@@ -89,7 +89,8 @@ class _File:
             self.faults.append(Fault(name, cause, "give the remark a line of its own, or quote a path with #"))
         elif has_remark:
             self.doubts.append(f"{place}: as in systemd, the text after # is part of {name}; move it or quote it")
-        if name in OWN_VARIABLES and _differ(self.variables.get(name), value):
+        earlier = self.variables.get(name, "").strip()
+        if name in OWN_VARIABLES and (_differ(earlier, value) or (earlier and not value.strip())):
             separator = "':'" if name in (IDENTITY, RECIPIENTS_FILE) else "commas"
             hint = "keep one of them" if name == REPOSITORY else f"write one line, with {separator} between the values"
             self.faults.append(Fault(name, f"{place} sets {name} again, so an earlier line is ignored", hint))
