@@ -97,8 +97,8 @@ def _make_async[**P, R](blocking_function: Callable[P, R]) -> Callable[P, Corout
                 "dcos_etcd"
             ) from None
         try:
-            with applying_settings(create_task, args, kwargs, is_inner=False) as completed:
-                result = await wrap_callbacks(create_task, loop)(*args, **completed).run_async()
+            with applying_settings(create_task, args, kwargs, is_inner=False) as (listed, completed):
+                result = await wrap_callbacks(create_task, loop)(*listed, **completed).run_async()
         except (EtcdError, OSError) as error:
             present(error)
             raise  # this adds no frame, and a notebook would show the last one

@@ -130,6 +130,15 @@ def test_a_callback_does_not_inherit_the_settings(pair, etcd_state, tmp_path):
     assert call_main("verify", tmp_path / "plain.db").returncode == 0
 
 
+@pytest.mark.parametrize("container", [list, iter, set])
+def test_check_has_the_settings_of_repositories_in_any_container(tmp_path, container):
+    (tmp_path / "env").write_text("DCOS_ETCD_INCLUDES=/x\n")
+    repositories = [Repository(tmp_path / "backups", env_file=tmp_path / "env")]
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="DCOS_ETCD_INCLUDES is unknown"):
+        dcos_etcd.check(container(repositories))
+
+
 def test_an_argument_beats_the_file_which_beats_the_environment(etcd_state, tmp_path, monkeypatch):
     etcd_state.put("/key", "value")
     keys = [key.write(tmp_path / f"{number}.key") for number, key in enumerate(KEYS)]

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
@@ -20,18 +20,21 @@ _DEFAULT_ENDPOINT = re.compile(r"(http://)?(127\.0\.0\.1|localhost):2379/?")
 @contextmanager
 def applying_settings(
     function: Callable[..., object], args: tuple[object, ...], kwargs: Mapping[str, object], *, is_inner: bool
-) -> Generator[dict[str, Any]]:
-    """Yield the keywords for a call, which has the settings of its paths during the block.
+) -> Generator[tuple[Any, Any]]:
+    """Yield the positional arguments and the keywords for a call, which has the settings of its paths during the block.
 
     A call from this package has passed all that it needs, and keeps the settings of its own caller.
     """
     positionals = list_positionals(function)
+    if positionals[:1] == ("paths",):
+        args = (*map(_to_list, args[:1]), *args[1:])
+        kwargs = {name: _to_list(value) if name == "paths" else value for name, value in kwargs.items()}
     given = {**dict(zip(positionals, args, strict=False)), **kwargs}
     paths = {name: one if isinstance(one := given.get(name), list | tuple) else [one] for name in _PATHS}
     held = [found for group in paths.values() for found in map(find_settings, group) if found is not None]
     if is_inner and not getattr(given.get("path"), "_is_repository", False):
         with using_settings(held[0] if held else SETTINGS.get()):
-            yield dict(kwargs)
+            yield args, dict(kwargs)
         return
     settings = held[0] if held else Settings()
     if "destination" in positionals:
@@ -54,7 +57,12 @@ def applying_settings(
         using(flags),
         setting(VISIT, None),
     ):
-        yield {**kwargs, **found}
+        yield args, {**kwargs, **found}
+
+
+def _to_list(paths: object) -> object:
+    """A generator can be read only once, and the settings of its paths are needed before the call."""
+    return list(paths) if isinstance(paths, Iterable) and not isinstance(paths, str | bytes | os.PathLike) else paths
 
 
 def read_access(settings: Settings) -> dict[str, Any]:

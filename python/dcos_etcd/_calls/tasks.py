@@ -277,8 +277,8 @@ def hide_frames[**P, R](function: Callable[P, R], *, has_settings: bool = False)
         is_inner = is_inner_call()
         try:
             if has_settings:
-                with applying_settings(function, args, kwargs, is_inner=is_inner) as completed:
-                    result = checked(*args, **completed)
+                with applying_settings(function, args, kwargs, is_inner=is_inner) as (listed, completed):
+                    result = checked(*listed, **completed)
             else:
                 result = checked(*args, **kwargs)
         except (EtcdError, OSError) as error:

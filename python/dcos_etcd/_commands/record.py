@@ -132,8 +132,8 @@ def as_context[**P](
 
     @wraps(record)
     def record_in_background(path: StrPath, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        with applying_settings(record, (path, *args), kwargs, is_inner=False) as completed:
-            return in_background(task_factory(record)(path, *args, **completed))
+        with applying_settings(record, (path, *args), kwargs, is_inner=False) as (listed, completed):
+            return in_background(task_factory(record)(*listed, **completed))
 
     result = AbstractContextManager[None]
     return Described(record_in_background, lambda: read_signature(record).replace(return_annotation=result))
