@@ -189,6 +189,8 @@ pub(super) struct Catalog {
     pub(super) histories: Vec<HistoryFile>,
     /// The files with other names.
     pub(super) strays: Vec<ListedFile>,
+    /// The archive of each backup, by the name of the backup.
+    pub(super) archives: BTreeMap<String, ListedFile>,
 }
 
 /// The files of one backup.
@@ -239,6 +241,7 @@ impl Catalog {
                     is_encrypted,
                 )
             });
+            catalog.archives.extend(archive.zip(manifest).map(|(archive, _)| (name.to_owned(), archive.clone())));
             match (backup, manifest) {
                 (Some(backup), Some(_)) => catalog.backups.push(backup),
                 (Some(backup), None) => catalog.unlisted.push(backup),

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::catalog::{Catalog, manifest_name, parse_backup_name};
-use super::{Repository, StoredBackup, backup_name};
+use super::{Repository, StoredBackup, Survey, backup_name};
 use crate::base::error::Result;
 use crate::storage::ListedFile;
 
@@ -66,16 +66,10 @@ impl Repository {
         self.delete_proof(name, UPLOADING);
     }
 
-    /// Deletes backups. The manifests go last, because an archive without one would have to stay.
-    pub fn delete_backups(&self, backups: &[&StoredBackup]) -> Result<()> {
-        let Some(first) = backups.first() else { return Ok(()) };
-        let names: Vec<_> = backups.iter().map(|backup| backup.name.as_str()).collect();
-        self.add_proof(&first.name, DELETING, serde_json::json!(names).to_string().as_bytes());
-        self.snapshots
-            .delete_all(backups.iter().filter_map(|backup| backup.location.file_name()).map(str::to_owned))?;
-        self.snapshots.delete_all(names.into_iter().map(manifest_name))?;
-        self.delete_proof(&first.name, DELETING);
-        Ok(())
+    /// Returns whether a `prune` has begun to delete a backup, or was killed while it did.
+    pub(super) fn is_being_deleted(&self, name: &str, leftovers: &Leftovers) -> bool {
+        let read = |first| self.snapshots.read_json::<BTreeSet<String>>(&format!("{first}.{DELETING}"));
+        leftovers.deletions.iter().any(|first| matches!(read(first), Ok(Some(Ok(names))) if names.contains(name)))
     }
 
     /// Deletes archives and manifests that are no backup, and then the proofs that explain no file any more.
@@ -129,5 +123,25 @@ impl Repository {
         if let Err(error) = self.snapshots.delete(&format!("{name}.{extension}")) {
             log::info!("{name}.{extension} stays: {error}");
         }
+    }
+}
+
+impl Survey<'_> {
+    /// Deletes backups, unless [`Self::find_changed`] returns names. The manifests go last, because an archive without one
+    /// would have to stay.
+    ///
+    /// The proof precedes that listing, and `pin` looks for the proof after its pin. So one of the two sees the other.
+    pub fn delete_backups(&self, backups: &[&StoredBackup]) -> Result<BTreeSet<String>> {
+        let (Some(first), repository) = (backups.first(), self.repository()) else { return Ok(BTreeSet::new()) };
+        let names: Vec<_> = backups.iter().map(|backup| backup.name.as_str()).collect();
+        repository.add_proof(&first.name, DELETING, serde_json::json!(names).to_string().as_bytes());
+        let changed = self.find_changed(backups);
+        if changed.as_ref().is_ok_and(BTreeSet::is_empty) {
+            let archives = backups.iter().filter_map(|backup| backup.location.file_name());
+            repository.snapshots.delete_all(archives.map(str::to_owned))?;
+            repository.snapshots.delete_all(names.into_iter().map(manifest_name))?;
+        }
+        repository.delete_proof(&first.name, DELETING);
+        changed
     }
 }

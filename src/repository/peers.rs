@@ -4,8 +4,10 @@
 //! file, but lack the one that was written before it. So a problem counts only if a second listing shows it too.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use super::Survey;
+use super::marks::{Mark, MarkKind};
+use super::{StoredBackup, Survey, backup_name};
 use crate::base::error::{Error, Result};
 
 /// Number of new listings after which a problem is reported, even if the backups keep changing.
@@ -49,6 +51,22 @@ impl Survey<'_> {
         !timeline.is_foreign()
             && timeline.has_changes_before(u64::MAX)
             && self.repository().changes().list().is_ok_and(|files| self.timeline_mut().fill_gaps(files))
+    }
+
+    /// Lists the backups again, and returns the names of those that a plan to delete the `expired` ones has misjudged: an
+    /// expired one has got a pin or a hold, or the archive of another one was deleted or replaced.
+    pub fn find_changed(&self, expired: &[&StoredBackup]) -> Result<BTreeSet<String>> {
+        self.repository().location().forget();
+        let now = self.repository().catalog()?;
+        let expired: BTreeSet<_> = expired.iter().map(|backup| &backup.name).collect();
+        let kept = self.archives.iter().filter(|(name, _)| !expired.contains(name));
+        let lost =
+            kept.filter(|(name, archive)| now.archives.get(*name) != Some(archive)).map(|(name, _)| name.clone());
+        let pinned = now.backups.iter().filter(|backup| backup.pinned).map(|backup| backup.name.clone());
+        let is_new_hold =
+            |mark: &&Mark| matches!(mark.kind, MarkKind::Held(_)) && !self.timeline().marks().contains(mark);
+        let held = now.marks.iter().filter(is_new_hold).map(|mark| backup_name(Path::new(&mark.file_name)));
+        Ok(pinned.chain(held).filter(|name| expired.contains(name)).chain(lost).collect())
     }
 
     fn has_other_backups(&self) -> bool {

@@ -89,7 +89,15 @@ impl Repository {
             Some(pin) => {
                 self.write_pin(name, pin)?;
                 // A `prune` that was already running has not seen the pin.
-                self.find(name)?.ok_or_else(unknown)?;
+                let catalog = self.catalog()?;
+                catalog.archives.get(name).ok_or_else(unknown)?;
+                if self.is_being_deleted(name, &catalog.leftovers) {
+                    return Err(Error::invalid_argument(format!(
+                        "the pin is stored, but 'prune' has already begun to delete {name}. When it has ended, see \
+                         whether the backup is left: {}",
+                        command(format_args!("list {}", self.location.quoted()))
+                    )));
+                }
             }
             None => {
                 self.snapshots.delete(&MarkKind::Pin.file_name(name))?;

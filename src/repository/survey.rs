@@ -4,6 +4,7 @@
 //! results of drills. Without a key, only an empty change file shows as damaged, and the cluster of a recording is
 //! guessed from its backups.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use super::catalog::{Catalog, parse_file_name};
@@ -60,6 +61,8 @@ pub struct Survey<'a> {
     /// Manifests without an archive.
     orphans: Vec<ListedFile>,
     leftovers: Leftovers,
+    /// See [`Catalog::archives`].
+    pub(super) archives: BTreeMap<String, ListedFile>,
     /// The files in `snapshots/` that are not ours.
     strays: Vec<ListedFile>,
     /// The backups of other tools next to ours. `None` if they were not looked for.
@@ -171,6 +174,7 @@ impl<'a> Survey<'a> {
             timeline,
             orphans: catalog.orphans,
             leftovers: catalog.leftovers,
+            archives: catalog.archives,
             strays: catalog.strays,
             others: None,
             drills: DrillFiles::default(),

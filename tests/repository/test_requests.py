@@ -1,8 +1,11 @@
 """Tests that the steps of a command share their listings, and that this hides no change that matters."""
 
 import os
+import re
 import subprocess
 import sys
+import time
+from contextlib import suppress
 from uuid import uuid4
 
 import pytest
@@ -54,21 +57,63 @@ def test_a_job_lists_its_backups_before_and_after_the_upload_and_for_prune(url, 
     assert count_listings(requests, "snapshots") == 3
 
 
-def test_prune_sees_a_pin_from_the_middle_of_its_job(url, watch, small_cluster):
-    [first], requests = dcos_etcd.Repository(url).list(), []
-    settings = dict(os.environ)
-    small_cluster.put("/key", "later")
+def run_job_with(act, moment, url, watch, cluster):
+    """Runs a job that keeps one backup. Another program acts once, before the first request that matches `moment`."""
+    pending, settings = [act], dict(os.environ)
 
-    def pin_during_the_confirmation(request):
-        requests.append(request)
-        if any(one.startswith("DELETE") for one in requests) and request.startswith("GET") and ".tar.zst" in request:
-            subprocess.run(
-                [sys.executable, "-m", "dcos_etcd", "pin", url, first.name, "--reason=test"], env=settings, check=True
-            )
+    def command(*words):
+        return subprocess.run([sys.executable, "-m", "dcos_etcd", *words], env=settings, capture_output=True, text=True)  # noqa: PLW1510
 
-    with watch(pin_during_the_confirmation):
-        dcos_etcd.backup(url, keep_last=1, **small_cluster.access)
-        assert [one.name for one in dcos_etcd.Repository(url).list() if one.pinned] == [first.name]
+    def interfere(request):
+        if pending and re.match(moment, request):
+            pending.pop()(command)
+
+    cluster.put("/key", "later")
+    with watch(interfere), suppress(dcos_etcd.JobError):
+        dcos_etcd.backup(url, keep_last=1, keep_within=0, **cluster.access)
+    os.environ["AWS_ENDPOINT_URL"] = settings["AWS_ENDPOINT_URL"]
+    assert not pending
+
+
+@pytest.mark.parametrize("moment", [r"DELETE .*uploading", r"PUT .*policy", r"PUT .*deleting"])
+def test_prune_keeps_a_backup_that_is_pinned_during_the_job(url, watch, small_cluster, moment):
+    [first] = dcos_etcd.Repository(url).list()
+
+    run_job_with(lambda run: run("pin", url, first.name, "--reason=test"), moment, url, watch, small_cluster)
+
+    assert [one.name for one in dcos_etcd.Repository(url).list() if one.pinned] == [first.name]
+
+
+def test_a_pin_fails_if_prune_has_begun_to_delete_its_backup(url, watch, small_cluster):
+    [first], results = dcos_etcd.Repository(url).list(), []
+
+    def pin(run):
+        results.append(run("pin", url, first.name, "--reason=test"))
+
+    run_job_with(pin, rf"DELETE .*{first.name}\.tar", url, watch, small_cluster)
+
+    assert [(done.returncode != 0, "has already begun to delete" in done.stderr) for done in results] == [(True, True)]
+
+
+@pytest.mark.parametrize("is_deleted", [True, False], ids=["deleted", "overwritten"])
+def test_prune_keeps_the_older_backup_if_the_new_one_is_lost_after_its_plan(
+    url, watch, small_cluster, object_store, is_deleted
+):
+    [first], client = dcos_etcd.Repository(url).list(), object_store.connect()
+
+    def destroy(_run):
+        prefix = f"{url.removeprefix('s3://backups/')}snapshots/"
+        files = client.list_objects_v2(Bucket="backups", Prefix=prefix)["Contents"]
+        [newest] = (file for file in files if file["Key"].endswith(".tar.zst") and first.name not in file["Key"])
+        if is_deleted:
+            client.delete_object(Bucket="backups", Key=newest["Key"])
+        else:
+            time.sleep(1)  # the store has its times in seconds
+            client.put_object(Bucket="backups", Key=newest["Key"], Body=bytes(newest["Size"]))
+
+    run_job_with(destroy, r"PUT .*policy", url, watch, small_cluster)
+
+    assert dcos_etcd.verify(first.path).ok
 
 
 def test_a_status_that_gets_a_wrong_404_is_not_taken_for_missing(url, watch, small_cluster):

@@ -8,6 +8,7 @@ mod retention;
 mod tests;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::time::UNIX_EPOCH;
 
 use self::retention::{NEWEST, WITHIN};
@@ -30,6 +31,9 @@ const MIN_ORPHAN_AGE: u64 = 24 * 60 * 60;
 
 /// Number of backups before one that can't be checked, among which one with a stored hash is searched.
 const MAX_FALLBACKS: usize = 32;
+
+/// Number of plans after which `prune` fails, if the backups change between each plan and its deletions.
+const MAX_PLANS: usize = 5;
 
 /// Options of [`prune`].
 #[derive(Debug, Clone, Default)]
@@ -86,7 +90,32 @@ pub fn prune(
     progress: &dyn Progress,
 ) -> Result<PruneReport> {
     options.rules.check()?;
-    // A backup may have been pinned since an earlier step of the job has listed it.
+    let run = options.confirmed.clone().unwrap_or_else(|| new_backup_name(now, 1));
+    let mut options = options.clone();
+    for _ in 0..MAX_PLANS {
+        let (report, changed) = attempt(repository, &options, &run, now, progress)?;
+        if changed.is_empty() {
+            return Ok(report);
+        }
+        log::info!(
+            "planning again, because these backups have changed: {}",
+            Vec::from_iter(changed.clone()).join(", ")
+        );
+        options.confirmed.take_if(|name| changed.contains(name));
+    }
+    let cause = io::Error::other("another program keeps changing the backups, so none was deleted; try again later");
+    Err(Error::io("pruning", &repository.location().to_path())(cause))
+}
+
+/// Makes a plan and carries it out. Also returns the backups whose change has prevented that. `run` names its events.
+fn attempt(
+    repository: &Repository,
+    options: &PruneOptions,
+    run: &str,
+    now: u64,
+    progress: &dyn Progress,
+) -> Result<(PruneReport, BTreeSet<String>)> {
+    // An earlier step of the job may have listed the repository.
     repository.location().forget();
     let list = || Survey::of_own(repository, &options.identities, now, progress);
     let (survey, Plan { mut report, files, histories, knows_policy }) =
@@ -94,19 +123,21 @@ pub fn prune(
     if survey.timeline().positions().is_empty() {
         repository.refuse_folder()?;
     }
-    if !options.dry_run {
-        let marks = survey.timeline().marks();
-        let store = if options.adopts { Repository::adopt_policy } else { Repository::add_policy };
-        // A full disk must not prevent the deletion.
-        if knows_policy && let Err(error) = store(repository, options.rules, marks, now) {
-            report.warnings.push(ProblemId::MarkNotStored, format!("the retention policy was not stored: {error}"));
-        }
-        repository
-            .add_events(&options.confirmed.clone().unwrap_or_else(|| new_backup_name(now, 1)), &mut report.warnings);
-        timed!("deleting", delete(&survey, &report, &files))?;
+    if options.dry_run {
+        return Ok((report, BTreeSet::new()));
+    }
+    let marks = survey.timeline().marks();
+    let store = if options.adopts { Repository::adopt_policy } else { Repository::add_policy };
+    // A full disk must not prevent the deletion.
+    if knows_policy && let Err(error) = store(repository, options.rules, marks, now) {
+        report.warnings.push(ProblemId::MarkNotStored, format!("the retention policy was not stored: {error}"));
+    }
+    repository.add_events(run, &mut report.warnings);
+    let changed = timed!("deleting", delete(&survey, &report, &files))?;
+    if changed.is_empty() {
         histories.iter().try_for_each(|file| repository.delete_history(file))?;
     }
-    Ok(report)
+    Ok((report, changed))
 }
 
 /// What [`prune`] deletes.
@@ -423,7 +454,8 @@ fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, is_frozen: bool)
     (files, locked)
 }
 
-fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -> Result<()> {
+/// Returns the result of [`Survey::delete_backups`].
+fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -> Result<BTreeSet<String>> {
     let (repository, timeline) = (survey.repository(), survey.timeline());
     let expired = report.decisions.iter().filter(|decision| decision.keep.is_empty());
     let backups: Vec<_> = expired.map(|decision| &decision.backup).collect();
@@ -438,7 +470,10 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
         is_listed,
         timeline.now(),
     )?;
-    repository.delete_backups(&backups)?;
+    let changed = survey.delete_backups(&backups)?;
+    if !changed.is_empty() {
+        return Ok(changed);
+    }
     timeline.health().unneeded_marks().try_for_each(|mark| repository.delete_mark(mark))?;
     repository.changes().delete_files(files)?;
     // Another user may have made their folder, and a note that stays does no harm.
@@ -450,5 +485,5 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
         (Some(name), _) => is_listed(name),
         (None, revision) => revision.is_some_and(|revision| timeline.has_file_with(revision)),
     };
-    survey.drill_files().delete_unneeded(repository, timeline.now(), is_stored)
+    survey.drill_files().delete_unneeded(repository, timeline.now(), is_stored).map(|()| changed)
 }
