@@ -190,7 +190,7 @@ class Distance:
         archive = f"{TEMPORARY}/etcd.tar.zst"
         with DcosTestBed(self.directory / "bed") as bed:
             workstation = bed.enable_ssh()
-            bed.start()
+            bed.create_cluster()
             for number in range(SSH_MIB):
                 bed.leader.connect().put(f"/large/{number}".encode(), self.dice.randbytes(MIB))
 
