@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcd_client::GetOptions;
 use etcd_client::proto::PbKeyValue;
+use futures::future::try_join_all;
 
 use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
@@ -21,6 +22,8 @@ const FIRST_PAGE_KEYS: i64 = 64;
 const MAX_PAGE_KEYS: i64 = 16384;
 /// The default of etcd's `--max-txn-ops`. If a server has a lower limit, smaller transactions are sent.
 pub(crate) const MAX_TXN_OPS: usize = 128;
+/// Maximum number of reading transactions that are sent together.
+const MAX_TRANSACTIONS: usize = 8;
 
 /// Reads the keys of a range in key order, one page at a time. All pages show the keys at the same revision.
 ///
@@ -39,7 +42,10 @@ pub struct ClusterKeyReader {
     next: Option<Vec<u8>>,
     end: Vec<u8>,
     limit: i64,
+    /// The number of keys in a transaction of [`Self::take_keys`].
     single_keys: usize,
+    /// The number of these transactions that are sent together. It grows while their answers fit into a page.
+    transactions: usize,
     is_behind_proxy: bool,
 }
 
@@ -88,6 +94,7 @@ impl ClusterKeyReader {
             end: SMALLEST_KEY.to_vec(),
             limit: FIRST_PAGE_KEYS,
             single_keys: MAX_TXN_OPS,
+            transactions: 1,
             is_behind_proxy: false,
         }
     }
@@ -193,8 +200,7 @@ impl ClusterKeyReader {
             if keys.is_empty() && self.next.is_some() {
                 continue;
             }
-            let bytes: usize = keys.iter().map(|one| one.key.len() + one.value.len()).sum();
-            let fitting = keys.len().saturating_mul(TARGET_PAGE_BYTES) / bytes.max(1);
+            let fitting = keys.len().saturating_mul(TARGET_PAGE_BYTES) / count_bytes(&keys).max(1);
             self.limit = i64::try_from(fitting).unwrap_or(MAX_PAGE_KEYS).clamp(1, MAX_PAGE_KEYS);
             return Ok(keys);
         }
@@ -209,16 +215,23 @@ impl ClusterKeyReader {
     /// # Errors
     /// Those of [`Self::next_page`].
     pub async fn take_keys(&mut self, keys: &mut &[&[u8]]) -> Result<Vec<KeyVersion>> {
-        while let (batch @ [_, _, ..], rest) = keys.split_at(self.single_keys.min(keys.len())) {
-            match self.connection.get_all(batch, &self.options()).await {
-                Ok(found) => {
+        while self.single_keys > 1
+            && let (batch @ [_, _, ..], rest) = keys.split_at((self.transactions * self.single_keys).min(keys.len()))
+        {
+            let options = self.options();
+            let reads = batch.chunks(self.single_keys).map(|chunk| self.connection.get_all(chunk, &options));
+            match try_join_all(reads).await {
+                Ok(answers) => {
                     *keys = rest;
-                    return Ok(found.into_iter().map(KeyVersion::from).collect());
+                    let found: Vec<_> = answers.into_iter().flatten().map(KeyVersion::from).collect();
+                    let fitting = self.transactions * TARGET_PAGE_BYTES / count_bytes(&found).max(1);
+                    self.transactions = fitting.clamp(1, MAX_TRANSACTIONS.min(2 * self.transactions));
+                    return Ok(found);
                 }
                 Err(failure) if matches!(failure.kind, FailureKind::Unreachable | FailureKind::TimedOut) => {
                     return Err(failure.into_error(self.endpoint()));
                 }
-                Err(_) => self.single_keys = batch.len() / 2,
+                Err(_) => (self.single_keys, self.transactions) = (self.single_keys.min(batch.len()) / 2, 1),
             }
         }
         let Some(key) = keys.split_off_first() else { return Ok(Vec::new()) };
@@ -264,6 +277,10 @@ impl ClusterKeyReader {
         }
         failure.into_error(self.endpoint())
     }
+}
+
+fn count_bytes(keys: &[KeyVersion]) -> usize {
+    keys.iter().map(|one| one.key.len() + one.value.len()).sum()
 }
 
 impl From<PbKeyValue> for KeyVersion {

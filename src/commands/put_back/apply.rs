@@ -172,6 +172,9 @@ impl PutBackPlan {
     /// are skipped. But after too many denied transactions in a row, the put-back stops. If an endpoint stops
     /// answering, another endpoint of the cluster is used.
     ///
+    /// Each transaction waits for the one before it. etcd may reorder concurrent requests, and the order of a plan
+    /// matters: Kubernetes deletes an object whose owner is still missing.
+    ///
     /// `report` is updated after each transaction, so its numbers are correct even if the put-back fails or is
     /// cancelled.
     ///
