@@ -106,9 +106,9 @@ async fn send(connection: &Connection, request: Upkeep) -> RequestResult<()> {
 pub async fn read_space(access: &ClusterAccess) -> Result<Space> {
     let connector = EndpointConnector::new(access)?;
     let endpoint = connector.first_endpoint()?;
-    let request = async { connector.connect(endpoint).await?.status().await };
-    let status = Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))?;
-    let metrics = Metrics::read(&connector, endpoint).await;
+    let status = Box::pin(async { connector.connect(endpoint).await?.status().await });
+    let metrics = async { Ok(Metrics::read(&connector, endpoint).await) };
+    let (status, metrics) = tokio::try_join!(status, metrics).map_err(|failure| failure.into_error(endpoint))?;
     let quota = match status.db_size_quota {
         0 => metrics.as_ref().and_then(Metrics::quota),
         quota => Some(quota),
