@@ -151,8 +151,8 @@ pub enum Error {
         message: String,
     },
 
-    /// The file does not contain an etcd snapshot.
-    #[error("{} is not an etcd snapshot: {reason}", path.display())]
+    /// The file does not contain an etcd snapshot, or the repository has none that the command can use.
+    #[error("{} is not {}: {reason}", path.display(), name_expected(path))]
     NotASnapshot {
         /// The file that was opened.
         path: PathBuf,
@@ -508,6 +508,10 @@ pub const OTHER_HISTORY: &str = "other-history";
 
 /// Defect code for a gap in the recorded changes after a backup.
 pub const CHANGES_MISSING: &str = "changes-missing";
+
+fn name_expected(path: &Path) -> &'static str {
+    if path.as_os_str().as_encoded_bytes().ends_with(b"/") { "a usable repository" } else { "an etcd snapshot" }
+}
 
 /// Says what defects mean for their file. A backup and a change file that do not fit together can both be intact.
 fn verdict(defects: &[Defect]) -> &'static str {

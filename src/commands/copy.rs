@@ -137,7 +137,7 @@ fn check_sides(original: &Repository, theirs: &Stock, own: &Stock) -> Result<()>
     if !theirs.has_backup() {
         original.refuse_folder()?;
         let reason = "it has no backup of dcos-etcdctl, so nothing was copied. Check the order of the two paths, and \
-                      whether its files were deleted";
+                      whether its files were deleted. Copy the backups of other tools with rclone or rsync";
         return Err(Error::NotASnapshot { path: original.location().to_path(), reason: reason.to_owned() });
     }
     if theirs.is_same(own) {

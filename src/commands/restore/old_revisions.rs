@@ -79,9 +79,14 @@ pub(super) fn check_bump(plan: &RestorePlan<'_>, repository: Option<&SeenRevisio
             BUMP_REVISION.number(enough)
         )
     };
+    let danger = if to > seen {
+        "leaves too small a margin: other members may have higher revisions, and their clients would then"
+    } else {
+        "is not enough: clients would"
+    };
     Err(Error::invalid_argument(format!(
-        "{} has revisions up to {seen}, so raising the revision from {from} to {to} is not enough: clients would not \
-         notice the restore, and miss writes. Nothing was changed. {advice}",
+        "{} has revisions up to {seen}, so raising the revision from {from} to {to} {danger} not notice the restore, \
+         and miss writes. Nothing was changed. {advice}",
         shell_word(path)
     )))
 }
