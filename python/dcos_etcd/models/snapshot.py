@@ -273,6 +273,7 @@ class VerifyReport(WithProblems, ReportDisplay):
         hash_checked: True if the snapshot contains a SHA-256 that matches the database. For an archive with block
             hashes, the backup has compared the SHA-256, and `verify` has compared the hashes of all blocks.
         status: The values that `etcdutl snapshot status` prints.
+        key_count: The number of keys that clients can read. `etcdutl` also counts the entry that raises the revision.
         manifest: The manifest of the archive, or `None` if another program wrote the file.
         pages: The number of database pages.
         pages_free: The number of free database pages.
@@ -290,6 +291,7 @@ class VerifyReport(WithProblems, ReportDisplay):
     sha256: str
     hash_checked: bool
     status: SnapshotStatus
+    key_count: int
     manifest: BackupManifest | None
     pages: int
     pages_free: int
@@ -314,8 +316,8 @@ class VerifyReport(WithProblems, ReportDisplay):
             ("sha256", f"{self.sha256} ({hash_result})"),
             ("hash", f"{self.status.hash:x}"),
             ("revision", self.status.revision),
-            ("total keys", self.status.total_key),
-            ("storage", f"version {self.status.version}" if self.status.version else "no version (etcd before 3.6)"),
+            ("total keys", self.key_count),
+            ("storage", f"version {self.status.version}" if self.status.version else "no version"),
         ]
         if self.incr_revision:
             pairs.append(("changes" if self.manifest else "Incr files", f"checked up to revision {self.incr_revision}"))

@@ -45,6 +45,8 @@ pub struct VerifyReport {
     pub hash_checked: bool,
     /// The values that `etcdutl snapshot status` prints for the snapshot.
     pub status: SnapshotStatus,
+    /// Number of keys that clients can read. `etcdutl` also counts the entry that raises the revision.
+    pub key_count: u64,
     /// Manifest of the archive, or `None` if the file has no manifest.
     pub manifest: Option<Manifest>,
     /// Number of database pages up to the high water mark.

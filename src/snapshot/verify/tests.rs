@@ -226,7 +226,7 @@ fn counts_a_recreated_key_and_the_revision_bump_marker() {
 
     let report = verify_buckets(&buckets).unwrap();
 
-    assert_eq!((1_000, 4), (report.status.revision, report.status.total_key));
+    assert_eq!((1_000, 4, 3), (report.status.revision, report.status.total_key, report.key_count));
     assert!(report.warnings.is_empty(), "{:?}", report.warnings);
 }
 

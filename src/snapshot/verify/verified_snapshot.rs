@@ -398,6 +398,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             sha256: self.database_sha256(),
             hash_checked: self.hash_checked,
             status: self.status(),
+            key_count: self.contents.client_key_count(),
             manifest: self.extracted.manifest.clone(),
             pages: self.page_usage.pages,
             pages_free: self.page_usage.pages_free,
