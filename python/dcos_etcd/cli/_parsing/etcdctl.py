@@ -65,6 +65,7 @@ _FLAG_HINTS = {
 
 _TIME_FLAGS = {
     "--at": "TIME chooses the point in time",
+    "--to": "TIME returns to the state at that time",
     "--at-a": "TIME chooses the point in time of A",
     "--at-b": "TIME chooses the point in time of B",
     "--since": "TIME chooses the first change",
@@ -76,7 +77,13 @@ _ENCRYPTION_FLAGS = {
     "--identity": "FILE decrypts a backup",
 }
 _SYNONYMS = {
-    **dict.fromkeys(("--time", "--timestamp", "--target-time", "--date"), _TIME_FLAGS),
+    **dict.fromkeys(("--at", "--to", "--time", "--timestamp", "--target-time", "--date"), _TIME_FLAGS),
+    "--revision": {"--revisions": "FIRST-LAST chooses the changes", "--revision-a": "R chooses the revision of A"},
+    "--revisions": {"--revision": "R chooses the state", "--deleted": "FIRST-LAST chooses the deletions"},
+    "--delete-created": {"--delete-extra": "deletes the keys that are not in the snapshot"},
+    "--delete-extra": {"--delete-created": "deletes what was created since"},
+    "--missing": {"--deleted": "restores only what was deleted"},
+    "--read-all": {"--all": "reads all files"},
     # It is a directory in restic, and a time in pgBackRest.
     "--target": {"--data-dir": "DIR names the data directory", **_TIME_FLAGS},
     "--force": {
@@ -90,7 +97,7 @@ _SYNONYMS = {
     "--exclude": {"--exclude-prefix": "P leaves out the keys that start with P"},
     "--older-than": {"--keep-within": "DURATION keeps the backups of that period, so that older ones can go"},
 }
-"""Flags of other backup tools, with ours for the same purpose. A similar spelling, such as `--timeout`, misleads."""
+"""Flags of other commands and tools, with those for the same purpose. A similar spelling, such as `--timeout`, misleads."""
 
 
 def add_switch(group: argparse._ActionsContainer, flag: str, help_text: str = argparse.SUPPRESS) -> None:

@@ -18,10 +18,6 @@ _NAMESPACE = (
 )
 _KEYS_ONLY = "--keys-only prints only the keys"
 _EACH_KEY = "--keys prints each change of each key"
-_NEXT_TO_ETCD = (
-    "give --endpoints, or run the command next to etcd: docker run --rm --user 0 --network container:NAME "
-    "--volumes-from NAME IMAGE COMMAND"
-)
 _READS_DATA = f"'{PROGRAM} verify REPO --all' reads the data of every backup, and finds corrupt ones"
 
 _SLIPS = (
@@ -30,11 +26,9 @@ _SLIPS = (
         for command in ("check", "verify")
         for flag in ("--read-data", "--read-data-subset")
     ),
-    *((command, "--containers", _UNKNOWN, _NEXT_TO_ETCD) for command in ("defrag", "put-back", "revert")),
     ("backup", "--backup-every", _UNKNOWN, "write --every DURATION"),
     ("log", "-n", _UNKNOWN, _NAMESPACE),
     ("log", "--namespace", _UNKNOWN, _NAMESPACE),
-    ("log", "--revision", _UNKNOWN, "write --revisions FIRST-LAST"),
     ("log", "--deleted", _UNEXPECTED, "--deleted takes no value in 'log'; add --revisions FIRST-LAST"),
     ("log", "--keys-only", _UNKNOWN, _EACH_KEY),
     ("log", "--only-keys", _UNKNOWN, _EACH_KEY),
