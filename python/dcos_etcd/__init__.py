@@ -43,7 +43,7 @@ command line. If the machine does not use UTC, a function that only reads takes 
 local time, and logs that. One that writes refuses it.
 
 Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
-backup. A repository is an existing directory, or a path that ends with `/`. Each of them also takes a
+data, with the recorded changes. A repository is a directory, or a path that ends with `/`. Each of them also takes a
 `Repository`, a backup from `Repository.list`, or the report of `backup`, `verify` or `export`.
 `~` at the start of a path is the home directory.
 

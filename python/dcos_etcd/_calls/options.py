@@ -100,8 +100,8 @@ class Keep(TypedDict, total=False):
         Duration | None,
         Option(
             None,
-            "keep the last DURATION restorable, counted from the newest backup; 0 turns this off (default with "
-            "another --keep flag: 2d)",
+            "keep all backups and changes of the last DURATION, counted from the newest backup; 0 turns this off "
+            "(default with another --keep flag: 2d)",
             "DURATION",
             "The last backup before that time stays too, with the recorded changes. A number other than 0 needs a "
             'unit, and minutes are `"min"`.',

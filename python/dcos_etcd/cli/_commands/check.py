@@ -25,14 +25,14 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--strict",
         action="store_true",
-        help="also fail for the other lasting warnings, such as one missing included file",
+        help="also fail for smaller problems, such as one missing included file",
     )
     parser.add_argument(
         "--accept",
         "--accept-reset",
         metavar="NAME",
         action="append",
-        help="end an alert or a lasting warning until its cause comes back; the message gives NAME; can be repeated",
+        help="accept a problem until its cause comes back; the message gives NAME; can be repeated",
     )
     shared.add_duration_flag(
         parser, "--timeout", "fail a repository whose check takes longer (default 2m for several, without --read-all)"

@@ -56,7 +56,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         parser,
         "The copy is checked after each run. With a --keep flag, it gets only the backups that it would keep, and the "
         "others are deleted there. Without one, it gets all backups, and nothing is deleted.",
-        "; not checked without another job flag",
+        "; not checked without another of these flags",
     )
     shared.add_duration_flag(job_flags, "--every", "run as a service, with this time between two runs, such as 1h")
     shared.add_output_flags(parser, "table", "json")

@@ -147,7 +147,7 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
 
     Set `before_command` if `parser` parses the arguments before the command name. `--help` then hides the flags.
     """
-    about = "Environment variables work too, except for --server-name: --dial-timeout is ETCDCTL_DIAL_TIMEOUT."
+    about = "Each flag but --server-name has a variable, such as ETCDCTL_DIAL_TIMEOUT."
     group: argparse._ActionsContainer = parser if before_command else parser.add_argument_group("cluster flags", about)
 
     def add(
