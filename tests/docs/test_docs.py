@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import dcos_etcd
-from dcos_etcd import _core, dcos, kubernetes, testing
+from dcos_etcd import dcos, kubernetes, testing
 from dcos_etcd._base.errors import OTHER_IDS, error_id
 from dcos_etcd._cluster.findings import FINDINGS
 from dcos_etcd.cli._output import UsageError
@@ -35,7 +35,7 @@ from support.etcd.diagnosing import list_core_finding_ids
 from support.etcd.releases import find_etcd
 from support.needs import needs
 from support.paths import ROOT
-from support.problems import ALERTS, CLASSES, FAILURES
+from support.problems import CLASSES, FAILURES
 
 if TYPE_CHECKING:
     from support.docs.page_runner import PageRunner
@@ -180,7 +180,7 @@ def test_readme_links_to_every_page() -> None:
     assert {*DOCS.glob("*.md"), *DOCS.glob("guide/*.md")} - linked == {DOCS / "index.md", DOCS / "changelog.md"}
 
 
-def read_values(heading: str, column: int = 0, page: str = "errors.md") -> list[str]:
+def read_values(heading: str, column: int = 0, page: str = "reference/ids.md") -> list[str]:
     """Returns the code in one column of the tables below a heading."""
     section = (DOCS / page).read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
     cells = [line.split("|")[column + 1] for line in section.splitlines() if line.startswith("|")]
@@ -198,39 +198,20 @@ def test_every_finding_is_listed() -> None:
     ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos_etcd.__file__).parent.rglob("*.py"))
     ids |= {name for name, traits in FINDINGS.items() if traits.message}
 
-    assert sorted(read_values("Findings of `diagnostic`", page="reference/ids.md")) == sorted(ids) == list(FINDINGS)
+    assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids) == list(FINDINGS)
 
 
 def test_every_error_id_is_listed() -> None:
     errors = [getattr(dcos_etcd, name) for name in dcos_etcd.exceptions.__all__ if name.endswith("Error")]
 
-    assert sorted(read_values("Ids of errors", page="reference/ids.md")) == sorted(
+    assert sorted(read_values("Ids of errors")) == sorted(
         map(error_id, [*errors, *OTHER_IDS, UsageError, Exception])
     )
 
 
-def test_every_alarm_is_listed() -> None:
-    assert sorted(read_values("Alerts of `check`")) == ALERTS
-
-
-def test_every_problem_is_listed_with_its_class() -> None:
-    table = _core.problem_table()
-    page = (DOCS / "errors.md").read_text(encoding="utf-8")
-    rows = re.findall(
-        r"^\| `(.+?)` \| (\w+) \|", page.split("\n## Problems of the job\n")[1].partition("\n## ")[0], re.MULTILINE
-    )
-
-    assert sorted(rows) == sorted(row for row in CLASSES.items() if row[1] in ("failure", "state", "event"))
+def test_every_risk_and_problem_is_listed() -> None:
+    assert sorted([*read_values("Risks"), *read_values("Problems")]) == sorted(CLASSES)
     assert sorted(name for name, kind in CLASSES.items() if kind == "failure") == FAILURES
-    assert set(re.findall(r"(?m)^\| `(.+?)` \| \w+ \| yes \|", page)) == {name for name, _ in rows if table[name][1]}
-
-
-def test_every_note_and_risk_is_listed() -> None:
-    notes, risks = ({name for name, found in CLASSES.items() if found == kind} for kind in ("note", "risk"))
-    refusals = set(read_values("Refusals of `put-back`", page="reference/ids.md"))
-
-    assert read_values("Notes", page="reference/ids.md") == sorted(notes)
-    assert {*read_values("Risks"), *(refusals - notes)} == {*risks, "second-cluster"}
 
 
 def test_every_metric_is_listed() -> None:

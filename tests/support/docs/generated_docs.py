@@ -28,6 +28,7 @@ from dcos_etcd._calls.signatures import read_signature
 from dcos_etcd.cli._parsing.groups import _GROUPS
 from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.cli._parsing.parser import build_command_parser
+from support.docs.problem_ids import insert_ids
 from support.paths import ROOT
 from support.sources import read_source
 
@@ -108,7 +109,7 @@ INTERNAL_FIELDS = {
 """Evidence for diagnoses and recoveries. These names are released, so they work, but the reference leaves them out."""
 
 CLUSTER_FLAGS = "Cluster flags"
-HEADINGS = {"options": "other flags", "flags for all members": "flags for the members"}
+HEADINGS = {"job flags": "flags for checks and monitoring", "options": "other flags", "flags for all members": "flags for the members"}
 """Headings of `--help` that have another name among the shared flags."""
 
 NEVER_SHARED = ("--ask", "--yes", "--dry-run")
@@ -388,7 +389,8 @@ def link_classes(text: str, page: str, homes: dict[str, str]) -> str:
 
 def generate_pages() -> dict[Path, str]:
     """Returns the text that each generated page must have."""
-    pages = {DOCS / "commands.md": insert_flags((DOCS / "commands.md").read_text(encoding="utf-8"))}
+    partly = {DOCS / "commands.md": insert_flags, DOCS / "reference/ids.md": insert_ids}
+    pages = {page: insert(page.read_text(encoding="utf-8")) for page, insert in partly.items()}
     groups = group_public_names()
     names = {page: [name for items in sections.values() for name in items] for page, sections in groups.items()}
     for page, (title, module) in INTRODUCTIONS.items():
