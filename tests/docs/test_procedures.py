@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from support.docs.documents import CodeBlock, group_code_blocks
+from support.docs.runbook import BACKUP, read_runbook
 from support.machines.etcd_machines import ManagedMachine, ManagedMachines
 from support.needs import needs
 from support.paths import ROOT
@@ -25,11 +26,9 @@ SYSTEMD = group_code_blocks(GUIDE / "systemd.md")
 RECOVER = group_code_blocks(GUIDE / "recover.md")
 
 [DIAGNOSTIC] = EMERGENCY["Find out what is wrong"]
-SAVE, _, STOP, RESTORE_MEMBER, START, CHECK = SYSTEMD["Back up and restore the cluster"]
+SAVE, _, STOP, RESTORE_MEMBER, START, CHECK = read_runbook("systemd")
 BY_HAND = group_code_blocks(GUIDE / "replace-member.md")["Without SSH"]
 EXPORTS = "\n".join(re.findall(r"^export .*", BY_HAND[1].text, re.MULTILINE)) + "\n"
-
-BACKUP = "/root/etcd.tar.zst"
 
 
 @pytest.fixture

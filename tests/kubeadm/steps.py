@@ -6,13 +6,14 @@ from types import SimpleNamespace
 
 from recover.sites import BACKUP
 from support.docs.documents import group_code_blocks
+from support.docs.runbook import read_runbook
 from support.machines.kubeadm.node import ETCDCTL, SLOW, Node, repeat_until, wait_until
 from support.paths import ROOT
 
 EMERGENCY, KUBERNETES, RESTORE = (
     group_code_blocks(ROOT / f"docs/guide/{name}.md") for name in ("emergency", "kubernetes", "restore")
 )
-SAVE, _, STOP, RESTORE_NODE, START, CHECK = KUBERNETES["Back up and restore the cluster"]
+SAVE, _, STOP, RESTORE_NODE, START, CHECK = read_runbook("kubeadm")
 
 MANIFESTS, PARKED = "/etc/kubernetes/manifests", "/etc/kubernetes/stopped"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from support.docs.documents import group_code_blocks, read_code_blocks
+from support.docs.runbook import BACKUP, read_runbook
 from support.machines.bed import BACKUPS, COMMAND, DCOS_SHELL, PROGRAMS, DcosTestBed, Master
 from support.machines.hosts import BUNDLE
 from support.paths import ROOT
@@ -22,7 +23,9 @@ MASTERS_BY_COMMENT: dict[str, Callable[[DcosTestBed], list[Master]]] = {
 
 def read_steps() -> list[tuple[str, str]]:
     """Return the first line and the commands of each block of the guide. That line names the masters to run it on."""
-    return [(block.text.partition("\n")[0], block.text) for block in read_code_blocks(GUIDE) if block.is_remote]
+    install, *others = (block for block in read_code_blocks(GUIDE) if block.is_remote)
+    texts = [block.text.replace(BACKUP, ARCHIVE) for block in (install, *read_runbook("dcos"), *others)]
+    return [(text.partition("\n")[0], text) for text in texts]
 
 
 def read_emergency_step(heading: str) -> str:

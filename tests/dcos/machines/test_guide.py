@@ -24,8 +24,6 @@ def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
         if "scp " in text:  # root can't log in to the masters
             bed.copy_to_all(ARCHIVE)
             continue
-        if "rescue.env" in text:  # the masters have no bucket, so `repository/test_copy.py` runs this step
-            continue
         is_alternative = "--masters" in text  # the guide shows this as another way to restore the stopped masters
         if is_alternative:
             bed.stop()
