@@ -172,7 +172,8 @@ problem_ids! {
         ChangesFromFuture = "changes-from-future",
         /// A change file that `record` saved is missing, for example because a copy of the repository is incomplete.
         ChangesMissing = "changes-missing",
-        /// The recording is at least ten minutes behind. If you have stopped `record` on purpose, accept that.
+        /// The recording is at least ten minutes behind. If you have stopped `record` on purpose, use
+        /// `check --accept`.
         ChangesNotRecorded = "changes-not-recorded",
         /// The `drill` of a recorded revision failed. The alert ends when that revision passes a drill or is pruned, or
         /// when you accept it.
@@ -186,7 +187,7 @@ problem_ids! {
         /// There is no good backup.
         NoBackup = "no-backup",
         /// A restore of the newest data would stop for a reason that no other alert gives, for example because the
-        /// files of two repositories were merged by hand. The next `copy` from the original settles that.
+        /// files of two repositories were merged by hand. In a copy, the next run of `copy` settles that.
         RestoreRefused = "restore-refused",
     }
     // It also stops a write.
