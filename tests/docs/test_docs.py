@@ -204,9 +204,7 @@ def test_every_finding_is_listed() -> None:
 def test_every_error_id_is_listed() -> None:
     errors = [getattr(dcos_etcd, name) for name in dcos_etcd.exceptions.__all__ if name.endswith("Error")]
 
-    assert sorted(read_values("Ids of errors")) == sorted(
-        map(error_id, [*errors, *OTHER_IDS, UsageError, Exception])
-    )
+    assert sorted(read_values("Ids of errors")) == sorted(map(error_id, [*errors, *OTHER_IDS, UsageError, Exception]))
 
 
 def test_every_risk_and_problem_is_listed() -> None:

@@ -43,6 +43,7 @@ def list_members(path, cls):
     own = [base for base in cls.__mro__ if base.__module__.startswith("dcos_etcd")]
     if issubclass(cls, BaseException):
         yield from (f"base {path} {base.__name__}" for base in cls.__mro__[1:] if base not in Exception.__mro__)
+    inspect.getmembers(cls)  # the methods of a model and of a repository are made at their first use
     names = {name for base in own for name in (*vars(base), *inspect.get_annotations(base))}
     names.update(re.findall(r"self\.(\w+)(?:: [^=\n]+)? = ", read_source(cls)))
     for name in names:

@@ -71,6 +71,7 @@ VERIFY: dict[str, Any] = {
     "sha256": "ab" * 32,
     "hash_checked": True,
     "status": STATUS,
+    "key_count": STATUS["total_key"],
     "manifest": MANIFEST,
     "pages": 5,
     "pages_free": 1,

@@ -109,7 +109,11 @@ INTERNAL_FIELDS = {
 """Evidence for diagnoses and recoveries. These names are released, so they work, but the reference leaves them out."""
 
 CLUSTER_FLAGS = "Cluster flags"
-HEADINGS = {"job flags": "flags for checks and monitoring", "options": "other flags", "flags for all members": "flags for the members"}
+HEADINGS = {
+    "job flags": "flags for checks and monitoring",
+    "options": "other flags",
+    "flags for all members": "flags for the members",
+}
 """Headings of `--help` that have another name among the shared flags."""
 
 NEVER_SHARED = ("--ask", "--yes", "--dry-run")

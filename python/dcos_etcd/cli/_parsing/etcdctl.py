@@ -97,7 +97,7 @@ _SYNONYMS = {
     "--exclude": {"--exclude-prefix": "P leaves out the keys that start with P"},
     "--older-than": {"--keep-within": "DURATION keeps the backups of that period, so that older ones can go"},
 }
-"""Flags of other commands and tools, with those for the same purpose. A similar spelling, such as `--timeout`, misleads."""
+"""Flags of other commands and tools, with those for the same purpose. A similar spelling would mislead."""
 
 
 def add_switch(group: argparse._ActionsContainer, flag: str, help_text: str = argparse.SUPPRESS) -> None:
