@@ -11,7 +11,7 @@ import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.agent import Agent
-from dcos_etcd._cluster.fleet import calls, hosts, session
+from dcos_etcd._cluster.fleet import calls, hosts, session, transfer
 from dcos_etcd._cluster.fleet.access import check_access
 from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._cluster.recover import calls as recover_calls
@@ -78,14 +78,13 @@ def test_all_types_of_the_calls_are_imported_at_run_time():
 
 
 def test_a_file_of_several_chunks_travels_both_ways(connect, tmp_path):
-    host, content = connect(), b"\xff\n{" * (hosts.CHUNK_SIZE // 2)
+    host, content = connect(), b"\xff\n{" * (transfer._CHUNK_SIZE * transfer._END_CHUNKS)
     (tmp_path / "sent").write_bytes(content)
 
     with pytest.raises(dcos_etcd.RecoveryError, match="no transfer has begun"):
         host.call(session.fetch, offset=0)
-    host.call(calls.expect, setup=make_setup(tmp_path))
     with (tmp_path / "sent").open("rb") as sent, (tmp_path / "fetched").open("wb") as fetched:
-        host.send(sent)
+        host.send(sent, make_setup(tmp_path))
         host.fetch(fetched)
 
     assert (tmp_path / "fetched").read_bytes() == content
