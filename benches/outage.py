@@ -95,8 +95,9 @@ class Outage:
         shutil.copyfile(self.masters[0].host_path(DCOS_ARCHIVE), workstation.host_path(target))
         os.sync()
         began = time.perf_counter()
+        # The test machines have no SFTP server, so this is the protocol that scp had in the days of DC/OS.
         self.cluster.bed.run_on_each(
-            lambda master: workstation.machine.run_checked("scp", target, f"{master.ip}:{target}")
+            lambda master: workstation.machine.run_checked("scp", "-O", target, f"{master.ip}:{target}")
         )
         self.bench.record(COPYING, Run(time.perf_counter() - began))
         for host in (workstation, *self.masters):
