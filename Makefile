@@ -29,7 +29,7 @@ IMAGE_NAME = localhost/dcos-etcd:$(VERSION)
 # The architecture of the image. macOS has another name for aarch64.
 IMAGE_ARCH = $(subst arm64,aarch64,$(shell uname -m))
 IMAGE_FILE = dist/dcos-etcd-$(VERSION)-image-$(IMAGE_ARCH).tar
-WHEEL_PROFILE := release
+WHEEL_PROFILE := dist
 # The tests build an image, unless they are given the archive of one.
 TEST_IMAGE := $(if $(DCOS_ETCD_TEST_IMAGE),,trial-image)
 # Adds the commit to the packages, for `--version`.
@@ -162,9 +162,9 @@ dist: $(BUILDER) LICENSE-crates.txt ## Build the wheel and the sdist in dist/, a
 	$(PIP_INSTALL) --group dist
 	rm -f $(DIST) dist/dcos_etcd-* dist/dcos-etcd-*-linux-*
 	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
-	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
-	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist --target-dir $(CURDIR)/target
-	@! command -v python3.15t >/dev/null || $(MATURIN_BUILD) --release --locked --zig --out dist --interpreter python3.15t
+	cargo clean --quiet --profile dist --target host-tuple --package dcos-etcd --package bbolt
+	$(MATURIN_BUILD) --profile dist --locked --zig --sdist --out dist --target-dir $(CURDIR)/target
+	@! command -v python3.15t >/dev/null || $(MATURIN_BUILD) --profile dist --locked --zig --out dist --interpreter python3.15t
 	$(BIN)/python tools/distributions.py check
 	@touch $(DIST)
 
@@ -177,7 +177,7 @@ LICENSE-crates.txt: Cargo.lock deny.toml tools/licenses.py | $(BUILDER) $(CARGO_
 dist-all: dist ## Build the wheels for glibc and musl on x86_64 and arm64. Takes 20 minutes
 	rustup target add $(OTHER_TARGETS)
 	@for target in $(OTHER_TARGETS); do \
-		$(MATURIN_BUILD) --release --locked --zig --out dist --target $$target || exit 1; done
+		$(MATURIN_BUILD) --profile dist --locked --zig --out dist --target $$target || exit 1; done
 	$(BIN)/python tools/distributions.py check
 
 bundle: $(DIST) $(CPYTHON) ## Build an archive with its own Python in dist/, for servers
