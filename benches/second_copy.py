@@ -80,7 +80,7 @@ def count_idle_requests(server: S3Server, repository: Path) -> int:
     """Return the requests to both stores of a job that finds nothing new, and keeps all backups."""
     first, second = (f"s3://{BUCKET}/{name}/" for name in ("many", "idle"))
     dcos_etcd.copy(repository, first)
-    dcos_etcd.copy(first, second)
+    dcos_etcd.copy(repository, second)  # a copy of a copy would not be pruned
     requests: list[str] = []
     with FaultyHttpProxy(server.endpoint, requests.append) as proxy:
         os.environ["AWS_ENDPOINT_URL"] = proxy.url
