@@ -325,6 +325,7 @@ def describe(cls: type) -> Any:
     if cls not in DESCRIPTIONS:
         is_ours = IS_CHILD and cls.__module__.partition(".")[0] == PACKAGE
         key = (cls.__module__, cls.__name__, None if is_ours else (os.getpid(), id(cls)))
+        getattr(cls, "__dataclass_fields__", None)  # a model gets its methods only at its first use
         methods = [name for name in (*SPECIAL, "next") if vars(cls).get(f"__{name}__")]
         bases = [base for base in cls.__bases__ if issubclass(base, BaseException) == issubclass(cls, BaseException)]
         details = (cls.__bases__ and bases, methods, vars(cls).get("_fields"), str(cls.__doc__))
