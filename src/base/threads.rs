@@ -51,6 +51,7 @@ pub(crate) fn uncancellable<T>(function: impl FnOnce() -> T) -> T {
 
 /// Calls `work` for each item on up to `threads` threads, of which this is one, until the first failure. Returns the results
 /// so far in any order, and that failure. If no thread can be started, this thread does all the work.
+#[cfg_attr(not(feature = "client"), expect(dead_code, reason = "only `copy` uses it"))]
 pub(crate) fn share_work<T: Sync, R: Send>(
     items: &[T],
     threads: usize,
