@@ -56,7 +56,7 @@ def test_the_tour_has_the_same_output(bundle, tmp_path):
         done = run_old(bundle, PYTHON_36, runner, "-c", "\n".join(script))
         output = runner.insert_documented_paths(done.stdout)
 
-    assert (done.returncode, len(shown)) == (0, 11), done.stderr
+    assert (done.returncode, len(shown)) == (0, 10), done.stderr
     # The tour has one warning, and does not configure `logging`.
     [warning] = done.stderr.splitlines()
     assert "has no effect" in warning

@@ -78,10 +78,10 @@ def test_an_unchecked_backup_fails_and_prunes_nothing(single, repository, monkey
     """The verdict is injected, because only a huge database exceeds the limits of the check."""
     finish = upkeep.Upkeep.finish
 
-    def finish_unchecked(self, run, report):
+    def finish_unchecked(self, run, report, visit):
         manifest = report.backup.manifest
         manifest = replace(manifest, check=verdict and replace(manifest.check, verdict=verdict))
-        return finish(self, run, replace(report, backup=replace(report.backup, manifest=manifest)))
+        return finish(self, run, replace(report, backup=replace(report.backup, manifest=manifest)), visit)
 
     monkeypatch.setattr(upkeep.Upkeep, "finish", finish_unchecked)
 
