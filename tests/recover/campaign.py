@@ -78,7 +78,8 @@ class Round:
             survivor, *others = self.dice.sample(self.site.members, 3)
             self.site.group.run_on_each(lambda one: one.crash("etcd"), others)
             survivor.systemctl("stop", "etcd")
-            return [f"--from-member={survivor.name}"]
+            # The others may have crashed with a write that had not reached the survivor. Its loss must then be named.
+            return [f"--from-member={survivor.name}", "--accept=survivor-behind"]
         if action == "undo":
             assert self._recover(BACKUP, "--yes", self.site.hosts).returncode == 0, self.log
             return ["--undo"]
