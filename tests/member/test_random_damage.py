@@ -27,7 +27,9 @@ def restore(data_dir):
     """Returns the revision, the keys and the leases after a restore, and its warnings."""
     target = data_dir.with_name("restored")
     shutil.rmtree(target, ignore_errors=True)
-    report = dcos_etcd.restore(data_dir, data_dir=target, skip_hash_check=True, bump_revision=0, accept="wal-unread")
+    report = dcos_etcd.restore(
+        data_dir, data_dir=target, skip_hash_check=True, bump_revision=0, accept=["wal-unread", "data-doubtful"]
+    )
     with dcos_etcd.open(target / "member/snap/db") as snapshot:
         keys, leases = {entry.key: entry for entry in snapshot.range()}, {lease.id for lease in snapshot.leases}
         return (snapshot.revision, keys, leases), "\n".join(report.warnings)

@@ -212,7 +212,7 @@ def test_writes_that_a_new_leader_has_replaced_are_left_out(etcd_cluster, tmp_pa
     old_wal.rename(leader.wal_dir)
     result, data = export(leader)
     assert data == expected
-    assert any("a later leader has discarded them" in warning for warning in result.warnings)
+    assert any("a later leader has discarded them" in problem.message for problem in result.problems)
 
 
 @pytest.mark.slow
@@ -331,7 +331,7 @@ def test_damage_that_etcd_repairs_is_accepted(crashed):
     result, data = export(crashed)
 
     assert (len(data.keys), result.wal_writes) == (3, 3)
-    assert any("ends with an incomplete write" in warning for warning in result.warnings)
+    assert any("ends with an incomplete write" in problem.message for problem in result.problems)
 
 
 @pytest.mark.slow
@@ -343,7 +343,9 @@ def test_a_damaged_record_costs_the_writes_from_it_on(crashed):
     result, data = export(crashed)
 
     assert (list(data.keys), result.wal_writes) == ([b"0"], 1)
-    assert re.search(r"Unreadable entries: at least 1\. Whole writes .*: 1\.", "\n".join(result.warnings))
+    assert re.search(
+        r"Unreadable entries: at least 1\. Whole writes .*: 1\.", "\n".join(one.message for one in result.problems)
+    )
 
 
 @pytest.mark.slow

@@ -429,8 +429,8 @@ def test_names_the_directories_below_a_path(place, sample, tmp_path, request):
     advice = f"pass {path}backups/etcd/events/ or {path}backups/etcd/main/ or {path}own/"
 
     assert advice in fail("restore", path, "--data-dir", tmp_path / "new")
-    assert advice in fail("check", path)
-    assert advice in Repository(path).list().warnings[0]
+    assert re.search(r"backups/etcd/events FAILED .* backups/etcd/main FAILED .* own healthy", fail("check", path))
+    assert advice in fail("list", path)
     assert f"pass {path}own/" in fail("verify", f"{path}own/snapshots/")
 
 
@@ -632,9 +632,10 @@ def test_our_own_bucket_is_not_searched(sample, object_store, monkeypatch):
     with FaultyHttpProxy(object_store.endpoint, requests.append) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
 
-        assert count_searches("verify", path) == count_searches("check", path) == []
+        assert count_searches("verify", path) == []
         assert count_searches("prune", path, "--keep-last", "1", "--yes") == []
-        assert count_searches("list", path) == [True]
+        # Both look at the top level only, `check` for repositories below it.
+        assert count_searches("list", path) == count_searches("check", path) == [True]
 
 
 @pytest.mark.slow

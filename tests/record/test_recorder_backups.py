@@ -22,7 +22,9 @@ from support.waiting import wait_for_next_second, wait_for_time_between_changes,
 
 def list_warnings(repository: Path, revision: int) -> str:
     data_dir = repository.with_name("data")
-    report = dcos_etcd.restore(repository, revision=revision, data_dir=data_dir, accept="auth-off", dry_run=True)
+    report = dcos_etcd.restore(
+        repository, revision=revision, data_dir=data_dir, accept=["auth-off", "auth-changed"], dry_run=True
+    )
     return " ".join(report.warnings)
 
 

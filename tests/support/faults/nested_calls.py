@@ -214,6 +214,7 @@ def list_functions_without_progress(targets: CallTargets) -> Calls:
         ),
         "files": lambda: dcos_etcd.files(targets.archive),
         "Repository.files": repository.files,
+        "check": lambda: dcos_etcd.check(repository),
         "Repository.check": repository.check,
         "Repository.list": repository.list,
         "Repository.open": lambda: repository.open().close(),
