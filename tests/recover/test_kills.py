@@ -15,7 +15,7 @@ STAGING = [Point("open", 1), Point("receive"), Point("stage"), Point("stage", 1)
 
 SWITCHING = [Point(call, done) for call in ("begin", "stop", "exchange", "start", "finish") for done in (0, 1)]
 
-READING = {"hello", "survey", "chains", "check_peers", "probe", "prove", "past", "count_written"}
+READING = {"hello", "survey", "chains", "check_peers", "probe", "prove", "past", "count_written", "traces"}
 """The calls that change nothing, so a kill at them is the same as before the next call."""
 
 HALFWAY = Point("exchange", 1)
