@@ -304,8 +304,12 @@ dcos_etcd.copy({original.path!r}, {str(copy)!r}, progress=kill)"""
     assert interrupted > 30
 
 
-def test_the_runbook_tries_the_keys_of_an_encrypted_bucket(member, object_store, tmp_path):
-    settings, trial = group_code_blocks(ROOT / "docs/guide/restore.md")["Restore from a bucket"]
+@pytest.mark.parametrize(
+    ("page", "heading"), [("restore", "Restore from a bucket"), ("kubernetes", "Test the backups")]
+)
+def test_the_runbook_tries_the_keys_of_an_encrypted_bucket(member, object_store, tmp_path, page, heading):
+    settings, _ = group_code_blocks(ROOT / f"docs/guide/{page}.md")[heading]
+    _, trial = group_code_blocks(ROOT / "docs/guide/restore.md")["Restore from a bucket"]
     values = dict(line.split("=") for line in settings.text.splitlines()[1:]) | object_store.environment
     values |= {"DCOS_ETCD_REPOSITORY": f"{object_store.url}/{uuid4()}/", "DCOS_ETCD_IDENTITY": tmp_path / "key"}
     dcos_etcd.backup(values["DCOS_ETCD_REPOSITORY"], recipients=KEYS[0].public, **member.access)

@@ -61,7 +61,9 @@ def test_an_empty_repository_has_no_backup(object_store: ObjectStore) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/empty")
 
     assert repository.list().snapshots == ()
-    with pytest.raises(dcos_etcd.NotASnapshotError, match=r"://backups/empty/ .* without a complete backup"):
+    with pytest.raises(
+        dcos_etcd.NotASnapshotError, match=r"://backups/empty/ is not a usable repository: .* without a complete backup"
+    ):
         repository.open()
 
 

@@ -57,7 +57,7 @@ def test_a_job_lists_its_backups_before_and_after_the_upload_and_for_prune(url, 
     assert count_listings(requests, "snapshots") == 3
 
 
-def run_job_with(act, moment, url, watch, cluster):
+def run_job_with(act, moment, url, watch, cluster, tolerated=()):
     """Runs a job that keeps one backup. Another program acts once, before the first request that matches `moment`."""
     pending, settings = [act], dict(os.environ)
 
@@ -69,7 +69,7 @@ def run_job_with(act, moment, url, watch, cluster):
             pending.pop()(command)
 
     cluster.put("/key", "later")
-    with watch(interfere), suppress(dcos_etcd.JobError):
+    with watch(interfere), suppress(*tolerated):
         dcos_etcd.backup(url, keep_last=1, keep_within=0, **cluster.access)
     os.environ["AWS_ENDPOINT_URL"] = settings["AWS_ENDPOINT_URL"]
     assert not pending
@@ -90,7 +90,7 @@ def test_a_pin_fails_if_prune_has_begun_to_delete_its_backup(url, watch, small_c
     def pin(run):
         results.append(run("pin", url, first.name, "--reason=test"))
 
-    run_job_with(pin, rf"DELETE .*{first.name}\.tar", url, watch, small_cluster)
+    run_job_with(pin, rf"DELETE .*{first.name}\.tar", url, watch, small_cluster, [dcos_etcd.JobError])
 
     assert [(done.returncode != 0, "has already begun to delete" in done.stderr) for done in results] == [(True, True)]
 
@@ -111,7 +111,7 @@ def test_prune_keeps_the_older_backup_if_the_new_one_is_lost_after_its_plan(
             time.sleep(1)  # the store has its times in seconds
             client.put_object(Bucket="backups", Key=newest["Key"], Body=bytes(newest["Size"]))
 
-    run_job_with(destroy, r"PUT .*policy", url, watch, small_cluster)
+    run_job_with(destroy, r"PUT .*policy", url, watch, small_cluster, [dcos_etcd.JobError])
 
     assert dcos_etcd.verify(first.path).ok
 

@@ -87,6 +87,18 @@ def test_a_second_restore_of_several_members_needs_the_value_that_it_names(etcd_
     assert (scene.read_owner(), connect(scene.cluster).read_revision()) == ("alice", 2 * BILLION + 2)
 
 
+def test_a_revision_that_is_only_just_higher_is_refused_for_its_margin(etcd_cluster, tmp_path):
+    scene, later = Scene(etcd_cluster, tmp_path, 2), tmp_path / "later.db"
+    scene.save()
+    scene.put("/app/owner", "bob")
+    dcos_etcd.backup(later, **scene.cluster.access)
+    scene.restore_all()
+    scene.cluster.start()
+    scene.cluster.stop()
+
+    assert f"from 3 to {BILLION + 3} leaves too small a margin" in scene.restore(path=later).stderr
+
+
 def test_the_guide_goes_back_to_the_old_data_with_a_higher_revision(etcd_cluster, tmp_path):
     [export] = group_code_blocks(ROOT / "docs/guide/restore.md")["Go back to the old data"]
     scene, file = Scene(etcd_cluster, tmp_path, 3), tmp_path / "old.db"

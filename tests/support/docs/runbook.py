@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from support.docs.documents import CodeBlock, group_code_blocks
+from support.machines.bed import DCOS_SHELL
 from support.paths import ROOT
 
 BACKUP = "/root/etcd.tar.zst"
@@ -25,7 +26,7 @@ def for_kubeadm(block):
 
 def for_dcos(block):
     text = block.text.replace("# on m1", "# on the leading master").replace("# on every member", "# on every master")
-    return replace(block, text=text.replace("dcos-etcdctl", "/opt/mesosphere/bin/dcos-shell dcos-etcdctl"))
+    return replace(block, text=text.replace("dcos-etcdctl", f"{DCOS_SHELL} dcos-etcdctl"))
 
 
 def read_runbook(platform):
