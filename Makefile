@@ -174,7 +174,7 @@ $(DIST): $(CRATE) $(PACKAGE)
 LICENSE-crates.txt: Cargo.lock deny.toml tools/licenses.py | $(BUILDER) $(CARGO_ABOUT)
 	$(BIN)/python tools/licenses.py $(CARGO_ABOUT)
 
-dist-all: dist ## Build the wheels for glibc and musl on x86_64 and arm64. Takes 20 minutes
+dist-all: dist ## Build the wheels for glibc and musl on x86_64 and arm64. Compiles four times
 	rustup target add $(OTHER_TARGETS)
 	@for target in $(OTHER_TARGETS); do \
 		$(MATURIN_BUILD) --profile dist --locked --zig --out dist --target $$target || exit 1; done
