@@ -47,6 +47,7 @@ __all__ = [
     "KeyCursor",
     "KubernetesDecoder",
     "KubernetesObject",
+    "MemberLinks",
     "PutBackPlan",
     "SnapshotReader",
     "SnapshotTable",
@@ -159,9 +160,7 @@ __all__ = [
     "request_key_count",
     "request_member_list",
     "request_peer",
-    "request_space",
     "request_status",
-    "request_upkeep",
     "resolve_path",
     "restore_snapshot",
     "reuses_defrag_file",
@@ -215,6 +214,21 @@ class StartableTask[Result]:
     def cancel(self) -> None: ...
     def shut_down(self) -> bool: ...
     def wait(self) -> Result: ...
+
+@final
+class MemberLinks:
+    def __new__(cls, access: ClusterAccess) -> MemberLinks: ...
+    def probe(self, endpoints: list[str]) -> StartableTask[list[MemberProbe]]: ...
+    def read_space(self, endpoints: list[str]) -> StartableTask[list[Data[Space]]]: ...
+    def request(
+        self,
+        endpoint: str,
+        kind: Literal["check-root", "compact", "defragment", "move-leader", "disarm"],
+        value: int,
+        *,
+        member_id: int,
+        timeout: float | None = None,
+    ) -> StartableTask[tuple[()]]: ...
 
 @final
 class Gate:
@@ -603,14 +617,6 @@ def restore_snapshot(
 def export_file(
     path: _Source, target: str, options: FileOptions, *, recipients: list[str], no_encryption: bool
 ) -> StartableTask[Data[models.ExportReport]]: ...
-def request_upkeep(
-    kind: Literal["check-root", "compact", "defragment", "move-leader", "disarm"],
-    value: int = 0,
-    *,
-    member_id: int,
-    access: ClusterAccess,
-) -> StartableTask[tuple[()]]: ...
-def request_space(*, access: ClusterAccess) -> StartableTask[Data[Space]]: ...
 def find_largest_prefixes(count: int, *, access: ClusterAccess) -> StartableTask[list[tuple[str, int]]]: ...
 def measure_live_keys(*, access: ClusterAccess) -> StartableTask[int]: ...
 def find_saved_revision(path: str, *, access: ClusterAccess) -> StartableTask[int | None]: ...

@@ -7,12 +7,14 @@ use super::connect::EndpointConnector;
 use super::peer::{http_client, read_body};
 use crate::base::version::EtcdVersion;
 
-/// The text of a member's page `/metrics`.
-pub(super) struct Metrics(String);
+/// A member's page `/metrics`. Its reads share one connection.
+pub(super) struct MetricsPage {
+    client: reqwest::Client,
+    url: String,
+}
 
-impl Metrics {
-    /// Returns `None` if the client URL does not serve the page, as on k3s.
-    pub(super) async fn read(connector: &EndpointConnector, endpoint: &EndpointUrl) -> Option<Self> {
+impl MetricsPage {
+    pub(super) fn new(connector: &EndpointConnector, endpoint: &EndpointUrl) -> Option<Self> {
         let access = &connector.access;
         let tls = access.tls.clone().unwrap_or_default();
         let client =
@@ -22,10 +24,26 @@ impl Metrics {
             (Some(_), false) => "http://localhost".to_owned(),
             (Some(_), true) => format!("https://{}", tls.server_name.as_ref().unwrap_or(&endpoint.host)),
         };
-        let response = client.get(format!("{url}/metrics")).send().await.ok()?.error_for_status().ok()?;
-        Some(Self(String::from_utf8_lossy(&read_body(response).await).into_owned()))
+        Some(Self { client, url: format!("{url}/metrics") })
     }
 
+    /// Returns `None` if the client URL does not serve the page, as on k3s.
+    pub(super) async fn read(&self) -> Option<Metrics> {
+        let get = || self.client.get(&self.url).send();
+        let response = match get().await {
+            // The server may have closed the connection of the last read.
+            Err(error) if !error.is_connect() && !error.is_timeout() => get().await,
+            response => response,
+        };
+        let body = read_body(response.ok()?.error_for_status().ok()?).await;
+        Some(Metrics(String::from_utf8_lossy(&body).into_owned()))
+    }
+}
+
+/// The text of a [`MetricsPage`].
+pub(super) struct Metrics(String);
+
+impl Metrics {
     pub(super) fn quota(&self) -> Option<i64> {
         self.samples("etcd_server_quota_backend_bytes").map(|(_, quota)| quota).find(|quota| *quota != 0)
     }
@@ -85,7 +103,7 @@ pub(crate) async fn peer_metrics(
     endpoint: &EndpointUrl,
     member_id: u64,
 ) -> Option<PeerMetrics> {
-    let metrics = Metrics::read(connector, endpoint).await?;
+    let metrics = MetricsPage::new(connector, endpoint)?.read().await?;
     // A load balancer can return the page of another member. The id follows the peers, so a cut page lacks it too.
     let mut ids = metrics.samples("etcd_server_id").filter_map(|(labels, _)| label(labels, "server_id"));
     ids.any(|id| u64::from_str_radix(id, 16) == Ok(member_id))

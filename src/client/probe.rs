@@ -68,7 +68,7 @@ async fn probe_once(access: &ClusterAccess) -> Result<MemberProbe> {
 }
 
 impl MemberProbe {
-    async fn ask(&mut self, connection: &Connection) {
+    pub(super) async fn ask(&mut self, connection: &Connection) {
         let status = connection.status().await;
         self.answers = status.as_ref().err().is_none_or(|failure| failure.is_after_login() || is_refusal(failure));
         if let Ok(status) = &status {

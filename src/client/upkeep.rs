@@ -1,14 +1,16 @@
-//! The requests with which the database of a member gets smaller. Each goes to the first endpoint only.
+//! The requests with which the database of a member gets smaller. Each goes to one member only.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, KvClient};
 use serde::Serialize;
 
 use super::access::ClusterAccess;
-use super::connect::{Connection, EndpointConnector};
+use super::connect::Connection;
 use super::failure::{FailureKind, RequestFailure, RequestResult};
 use super::keys::ClusterKeyReader;
+use super::link::MemberLink;
 use super::metrics::Metrics;
 use crate::base::error::Result;
 use crate::base::facts::Alarm;
@@ -56,20 +58,23 @@ pub struct Space {
     pub peers: Vec<String>,
 }
 
-/// Sends a request to the member with this id, and waits for its end.
-pub async fn request_upkeep(access: &ClusterAccess, member_id: u64, request: Upkeep) -> Result<()> {
-    let connector = EndpointConnector::new(access)?;
-    let endpoint = connector.first_endpoint()?;
+/// Sends a request to the member with this id, and waits for its end. `timeout` replaces the command timeout.
+pub async fn request_upkeep(
+    link: &MemberLink,
+    member_id: u64,
+    request: Upkeep,
+    timeout: Option<Duration>,
+) -> Result<()> {
     let request = async {
-        let connection = connector.connect(endpoint).await?;
+        let (connection, status) = link.status(timeout).await?;
         // A load balancer chooses a member for each connection, so only an answer on this connection shows the member.
-        if connection.status().await?.member_id != member_id {
+        if status.member_id != member_id {
             let message = format!("this address leads to several members; give that of each member ({ENDPOINTS})");
             return Err(RequestFailure::new(FailureKind::ServerError, message));
         }
         send(&connection, request).await
     };
-    Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
+    Box::pin(request).await.map_err(|failure| failure.into_error(link.endpoint()))
 }
 
 async fn send(connection: &Connection, request: Upkeep) -> RequestResult<()> {
@@ -103,12 +108,9 @@ async fn send(connection: &Connection, request: Upkeep) -> RequestResult<()> {
 }
 
 /// Returns the sizes. Before etcd 3.6, only the metrics have the quota.
-pub async fn read_space(access: &ClusterAccess) -> Result<Space> {
-    let connector = EndpointConnector::new(access)?;
-    let endpoint = connector.first_endpoint()?;
-    let status = Box::pin(async { connector.connect(endpoint).await?.status().await });
-    let metrics = async { Ok(Metrics::read(&connector, endpoint).await) };
-    let (status, metrics) = tokio::try_join!(status, metrics).map_err(|failure| failure.into_error(endpoint))?;
+pub async fn read_space(link: &MemberLink) -> Result<Space> {
+    let answers = tokio::try_join!(Box::pin(link.status(None)), async { Ok(link.metrics().await) });
+    let ((_, status), metrics) = answers.map_err(|failure| failure.into_error(link.endpoint()))?;
     let quota = match status.db_size_quota {
         0 => metrics.as_ref().and_then(Metrics::quota),
         quota => Some(quota),

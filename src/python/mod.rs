@@ -59,7 +59,7 @@ mod _core {
     #[pymodule_export]
     use super::copy::copy_repository;
     #[pymodule_export]
-    use super::defrag::{find_largest_prefixes, find_saved_revision, measure_live_keys, request_space, request_upkeep};
+    use super::defrag::{PyMemberLinks, find_largest_prefixes, find_saved_revision, measure_live_keys};
     #[pymodule_export]
     use super::diagnose::{
         diagnose_cluster, request_hash_kv, request_key_count, request_member_list, request_peer, request_status,

@@ -19,7 +19,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
@@ -67,6 +67,33 @@ pub(super) struct PyStartableTask {
     seen: Mutex<watch::Receiver<bool>>,
 }
 
+/// Runs the requests of tasks, on the thread of each. Its connections stay open until it is dropped.
+pub(super) struct TaskRuntime(Option<Runtime>);
+
+impl TaskRuntime {
+    pub(super) fn new() -> Result<Self> {
+        let runtime = check_thread_limit().and_then(|()| Builder::new_current_thread().enable_all().build());
+        Ok(Self(Some(runtime.map_err(Error::io("connecting to", Path::new("etcd")))?)))
+    }
+
+    /// Waits for `work`. After a cancellation, it may continue for `cleanup_time`.
+    pub(super) fn run<T>(
+        &self,
+        reporter: &TaskReporter,
+        cleanup_time: Duration,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.0.as_ref().ok_or(Error::Interrupted)?.block_on(run_cancellable(reporter, cleanup_time, work))
+    }
+}
+
+impl Drop for TaskRuntime {
+    /// The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
 /// Announces the end of a task when it is dropped, so also after a panic.
 struct EndGuard(watch::Sender<bool>);
 
@@ -97,19 +124,9 @@ impl PyStartableTask {
         cleanup_time: Duration,
         work: impl FnOnce(Arc<TaskReporter>) -> F + Send + 'static,
     ) -> Self {
-        let work = move |reporter: Arc<TaskReporter>| {
-            // Each task has its own Tokio runtime. So a task can pause while an event handler in Python starts and
-            // awaits other tasks.
-            let runtime = check_thread_limit()
-                .and_then(|()| Builder::new_current_thread().enable_all().build())
-                .map_err(Error::io("connecting to", Path::new("etcd")))?;
-            let work = run_cancellable(&reporter, cleanup_time, work(Arc::clone(&reporter)));
-            let result = runtime.block_on(work);
-            // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
-            runtime.shutdown_background();
-            result
-        };
-        Self::new(work)
+        // Each task has its own Tokio runtime. So a task can pause while an event handler in Python starts and awaits
+        // other tasks.
+        Self::new(move |reporter| TaskRuntime::new()?.run(&reporter, cleanup_time, work(Arc::clone(&reporter))))
     }
 
     fn new<T: PyValue>(work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static) -> Self {

@@ -17,6 +17,8 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import _core, aio
+from dcos_etcd._calls.arguments import ClusterAccess
+from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.defrag.cluster import Cluster
 from dcos_etcd._machine.data_dir import WAL_SEGMENT
 from dcos_etcd.testing import CommandFailedError
@@ -27,7 +29,7 @@ from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, hash_members, open_connection, wait_until_writes_are_applied
 from support.etcd.recording import record
 from support.etcd.releases import LINES, prefer
-from support.faults.faulty_servers import LoadBalancer
+from support.faults.faulty_servers import LoadBalancer, TcpProxy
 from support.faults.small_disk import mount_tmpfs
 from support.needs import needs
 from support.processes import pause_process
@@ -326,8 +328,12 @@ def test_it_waits_for_a_running_snapshot(version, start):
 
 @pytest.fixture
 def no_metrics(monkeypatch):
-    read = Cluster.read_space
-    monkeypatch.setattr(Cluster, "read_space", lambda *args: replace(read(*args), quota=None, sends_snapshot=None))
+    read = Cluster.read_spaces
+
+    def read_without_metrics(*args):
+        return {member: replace(space, quota=None, sends_snapshot=None) for member, space in read(*args).items()}
+
+    monkeypatch.setattr(Cluster, "read_spaces", read_without_metrics)
 
 
 @pytest.mark.slow
@@ -372,6 +378,29 @@ def test_a_load_balancer_only_finds_the_members(start):
     )
     assert any("lease" in warning for warning in report.warnings)
     assert [member.name for member in single.members if member.action != "not-chosen"] == ["m2"]
+
+
+def test_the_work_uses_the_connections_of_the_plan(start):
+    cluster, counts = start(), []
+
+    with TcpProxy(cluster.endpoints[0]) as proxy:
+        for dry_run in (True, False):
+            dcos_etcd.defrag(proxy.url, dry_run=dry_run, **PATIENT)
+            counts.append(proxy.connections - sum(counts))
+
+    assert counts[0] == counts[1] > 0
+
+
+def test_a_connection_that_was_closed_between_two_requests_is_replaced(start):
+    with TcpProxy(start().endpoints[0]) as proxy:
+        links, endpoints = _core.MemberLinks(ClusterAccess([proxy.url], None, None, 60, 60)), [proxy.url]
+        run_raw(links.read_space(endpoints))
+        proxy.disconnect()
+        [space] = run_raw(links.read_space(endpoints))
+        proxy.disconnect()
+        [state] = run_raw(links.probe(endpoints))
+
+    assert (space["sends_snapshot"], state["has_quorum"], state["error"]) == (False, True, None)
 
 
 def test_members_that_serve_only_their_own_machines_go_one_by_one(start):

@@ -53,6 +53,7 @@ class TcpProxy:
         self._server = (urlsplit(server).hostname, urlsplit(server).port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        self.connections = 0
         self._sockets: list[socket.socket] = []
         self._threads: list[threading.Thread] = []
         self._accepting = threading.Thread(target=self._accept)
@@ -80,6 +81,7 @@ class TcpProxy:
         with suppress(OSError):
             while True:
                 client = self._listener.accept()[0]
+                self.connections += 1
                 self._sockets.append(client)
                 try:
                     server = self._connect()

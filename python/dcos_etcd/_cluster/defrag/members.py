@@ -66,7 +66,7 @@ def _find_address(cluster: Cluster, diagnosis: Diagnosis, facts: EndpointFacts) 
     for url in dict.fromkeys((*own, facts.endpoint, *cluster.access.endpoints)):
         tries = 1 if url in own else len(diagnosis.members) + 1
         with suppress(InvalidArgumentError):  # a member can advertise a URL that no client can use
-            answers = (cluster.read_status(url) for _ in range(tries))
+            answers = (cluster.try_address(url) for _ in range(tries))
             if all((status.cluster_id, status.member_id) == (facts.cluster_id, facts.member_id) for status in answers):
                 return url
     raise DefragError(

@@ -143,9 +143,8 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
     # Neither a learner nor a proxy lists the members.
     if not (voters and diagnosis.members):
         raise DefragError(f"no voting member has listed the members; give the address of one ({option('endpoints')})")
-    _check_root(cluster, voters[0])
+    spaces = _read_as_root(cluster, voters)
     _check_choice(request, voters)
-    spaces = {member.id: cluster.read_space(member.endpoint, member.id) for member in voters}
     alarmed = spaces[voters[0].id].alarmed
     # A full cluster already rejects writes, so a pause without a quorum is the smaller harm.
     if not alarmed:
@@ -192,12 +191,15 @@ def _hold_to(shown: DefragReport, report: DefragReport) -> DefragReport:
     return replace(report, compact_revision=shown.compact_revision)
 
 
-def _check_root(cluster: Cluster, member: DefragMember) -> None:
+def _read_as_root(cluster: Cluster, voters: list[DefragMember]) -> dict[str, Space]:
+    """The sizes come first, because their requests open all connections at once."""
     try:
-        cluster.ask(member, "check-root")
+        spaces = cluster.read_spaces(voters)
+        cluster.ask(voters[0], "check-root")
     except AccessDeniedError as error:
         message = f"a defragmentation needs a user with the role root ({option('user')}): {error.message}"
-        raise AccessDeniedError(message, endpoint=member.endpoint) from None
+        raise AccessDeniedError(message, endpoint=error.endpoint) from None
+    return spaces
 
 
 def _check_health(diagnosis: Diagnosis) -> None:

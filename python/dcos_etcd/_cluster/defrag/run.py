@@ -7,7 +7,7 @@ from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
-from dcos_etcd._cluster.defrag.cluster import DIAGNOSE, Cluster
+from dcos_etcd._cluster.defrag.cluster import DIAGNOSE, Cluster, Space
 from dcos_etcd._cluster.defrag.plan import Plan, list_voters
 from dcos_etcd.exceptions import DefragError
 from dcos_etcd.models import DefragMember, DefragProgress, DefragReport
@@ -55,29 +55,29 @@ class Run:
         if member.action != "defragment":
             return replace(member, size_after=member.size)
         self._wait_for_health()
-        self._wait_for_snapshots(member)
-        space = self._cluster.read_space(member.endpoint, member.id)
+        space, _ = self._wait_for_snapshots(member)
         if not self._plan.is_worthwhile(self._cluster, member, space):
             return replace(member, action="little-gain", size_after=space.size)
         self._plan.check_files(self._cluster, member, space.used)
-        self._step_down(member)
         # A backup can have begun since, and the cluster can change during each wait.
-        while self._wait_for_snapshots(member):
+        has_waited = True
+        while has_waited:
             self._step_down(member)
+            _, has_waited = self._wait_for_snapshots(member)
         self._caller.report(DefragProgress(member=member.name, step="defragmenting"))
         self._caller.note = f"{member.name} may still be defragmenting; when it answers, {_AGAIN}"
         self._cluster.run(member, "defragment")
         self._done.append(member.id)
         self._caller.note = f"the members up to {member.name} are defragmented; {_AGAIN}"
-        return replace(member, size_after=self._cluster.read_space(member.endpoint, member.id).size)
+        return replace(member, size_after=self._cluster.read_space(member).size)
 
-    def _wait_for_snapshots(self, member: DefragMember) -> bool:
-        """Wait until the member sends no snapshot, and return whether it has sent one.
+    def _wait_for_snapshots(self, member: DefragMember) -> tuple[Space, bool]:
+        """Wait until the member sends no snapshot. Return its sizes then, and whether it has sent one.
 
         A defragmentation takes etcd's locks first, and then waits for the snapshot, so all requests would hang.
         """
         deadline, has_waited = clock.monotonic() + self._cluster.timeout, False
-        while self._cluster.read_space(member.endpoint, member.id).sends_snapshot:
+        while (space := self._cluster.read_space(member)).sends_snapshot:
             if clock.monotonic() > deadline:
                 raise DefragError(
                     f"{member.name} is still sending a snapshot, and would not answer until that ends; let the backup "
@@ -86,7 +86,7 @@ class Run:
             self._caller.report(DefragProgress(member=member.name, step="waiting for a snapshot"))
             pause(_SNAPSHOT_PAUSE)
             has_waited = True
-        return has_waited
+        return space, has_waited
 
     def _step_down(self, leader: DefragMember) -> None:
         """Wait for a healthy cluster, in which this member is a follower if there is another voter."""
@@ -102,7 +102,7 @@ class Run:
 
     def _find_hidden(self) -> list[DefragMember]:
         """Return the voters that are connected to the cluster, but do not answer here."""
-        peers = self._cluster.read_space(self._voters[0].endpoint, self._voters[0].id).peers
+        peers = self._cluster.read_space(self._voters[0]).peers
         return [member for member in self._plan.report.members if member.action == "unreachable" and member.id in peers]
 
     def _wait_for_health(self) -> dict[str, Status]:
@@ -110,7 +110,7 @@ class Run:
         deadline = clock.monotonic() + min(_SETTLE_TIME, self._cluster.timeout)
         while True:
             self._caller.check()
-            states = {member.id: self._cluster.read_status(member.endpoint) for member in self._voters}
+            states = self._cluster.read_states(self._voters)
             failing = [member for member in self._voters if not states[member.id].has_quorum]
             if not failing:
                 return states
