@@ -96,6 +96,19 @@ impl<'a> Survey<'a> {
         Ok(survey)
     }
 
+    /// Does the same as [`Self::of_own`] and [`Self::add_changes`], and waits for one request less.
+    pub fn of_own_with_changes(
+        repository: &Repository,
+        identities: &'a Identities,
+        now: u64,
+        progress: &'a dyn Progress,
+    ) -> Result<Self> {
+        let list_backups = || Self::of_own(repository, identities, now, progress);
+        let (status, survey) = together(|| repository.changes.peek_status(), list_backups);
+        let mut survey = survey?;
+        survey.add_changes_after(|_| status).map(|()| survey)
+    }
+
     /// Lists only the backups. They can be used even if the change files can't be listed.
     ///
     /// The backups of other tools count only if the directory has none of ours. So a file that is copied into a repository
@@ -319,10 +332,17 @@ impl<'a> Survey<'a> {
 
     /// Lists the change files, unless they are listed.
     pub fn add_changes(&mut self) -> Result<()> {
+        self.add_changes_after(ChangeLog::peek_status)
+    }
+
+    fn add_changes_after(
+        &mut self,
+        read_status: impl FnOnce(&ChangeLog) -> Result<Option<RecordingStatus>>,
+    ) -> Result<()> {
         if !self.has_changes {
             let Repository { changes, drills, .. } = &self.repository;
             let (files, status) = self.drills.list_during(drills, || {
-                let mut status = changes.peek_status();
+                let mut status = read_status(changes);
                 (changes.list_after(&mut status), status)
             });
             // Without the status, more plans have a warning, but they choose the same data.

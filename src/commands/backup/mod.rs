@@ -39,7 +39,7 @@ use crate::base::facts::known_cluster;
 use crate::base::option::{INCLUDE, MAX_RATE, PIN, RECIPIENT, STALL_TIMEOUT};
 use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::threads::uncancellable;
+use crate::base::threads::{together, uncancellable};
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
 use crate::repository::continuity::Observation;
@@ -270,7 +270,7 @@ async fn attempt(
         (&sender.connection, sender.unhealthy_reason.is_some(), corrupt::name_sender(&manifest));
     let is_known_corrupt = choice.is_last_resort(&manifest.endpoint);
     choice.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
-    let mut reset = ResetCheck::default();
+    let (mut reset, mut lineage) = (ResetCheck::default(), None);
     let (archive_path, new_file, publisher) = match destination {
         BackupDestination::File(new_file) => {
             warnings.extend(options.warn_about_file(location, format));
@@ -278,19 +278,20 @@ async fn attempt(
         }
         BackupDestination::Repository(repository) => {
             let publisher = Publisher::new(repository, options, &manifest)?;
-            if !without_quorum && !is_known_corrupt {
+            let is_trusted = !without_quorum && !is_known_corrupt;
+            if is_trusted {
                 reset = ResetCheck::new(&publisher.admission, &manifest, connection).await;
             }
             warnings.extend(publisher.warnings());
             let archive = publisher.prepare_archive(format, manifest.revision)?;
-            (archive.to_path(), PendingFile::create_in_repository(&archive)?, Some(Arc::new(publisher)))
+            let read_lineage =
+                || Lineage::read(&publisher.repository, &manifest.cluster_id, Some(manifest.revision), None);
+            let (read, new_file) =
+                together(|| is_trusted.then(read_lineage), || PendingFile::create_in_repository(&archive));
+            lineage = read.and_then(|read| read.inspect_err(|error| note_unknown_history(error)).ok());
+            (archive.to_path(), new_file?, Some(Arc::new(publisher)))
         }
     };
-    let lineage = publisher.as_ref().filter(|_| !without_quorum && !is_known_corrupt).and_then(|publisher| {
-        Lineage::read(&publisher.repository, &manifest.cluster_id, Some(manifest.revision), None)
-            .inspect_err(|error| note_unknown_history(error))
-            .ok()
-    });
     let report = BackupReport {
         path: archive_path.clone(),
         kind: format.extension(),

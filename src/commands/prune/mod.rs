@@ -117,7 +117,7 @@ fn attempt(
 ) -> Result<(PruneReport, BTreeSet<String>)> {
     // An earlier step of the job may have listed the repository.
     repository.location().forget();
-    let list = || Survey::of_own(repository, &options.identities, now, progress);
+    let list = || Survey::of_own_with_changes(repository, &options.identities, now, progress);
     let (survey, Plan { mut report, files, histories, knows_policy }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
     if survey.timeline().positions().is_empty() {
@@ -154,7 +154,6 @@ struct Plan {
 fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Plan> {
     let rules = earlier_policy::rules_in_force(survey.timeline(), options);
     survey.use_hashes();
-    survey.add_changes()?;
     let confirmed = options.confirmed.as_ref().and_then(|name| survey.timeline().find_backup(name));
     survey.learn(confirmed.map(Fact::Verified));
     let Findings { mut warnings, hopeless, fallbacks } =
