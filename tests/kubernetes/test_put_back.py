@@ -150,7 +150,8 @@ def test_a_plan_is_reviewed_again_when_it_is_applied(scene: Scene) -> None:
     assert (plan.refusals, scene.read(SETTINGS)) == ((), None)
 
 
-def test_a_namespace_that_goes_away_after_the_review_stops_the_writes(scene: Scene) -> None:
+@pytest.mark.parametrize("other_risk", [(), "no-definition", "being-deleted"])
+def test_a_namespace_that_goes_away_after_the_review_stops_the_writes(scene: Scene, other_risk) -> None:
     scene.delete(SETTINGS)
 
     def delete_namespace(number: int) -> None:
@@ -161,7 +162,7 @@ def test_a_namespace_that_goes_away_after_the_review_stops_the_writes(scene: Sce
         InterceptingProxy(scene.etcd.endpoints[0], NAMESPACE.encode(), delete_namespace) as proxy,
         pytest.raises(PutBackStoppedError, match=f"0 of 1 changes confirmed: .*{NAMESPACE} is missing"),
     ):
-        dcos_etcd.put_back(scene.stored.backup, proxy.url, prefix=SETTINGS, **LONG_TIMEOUTS)
+        dcos_etcd.put_back(scene.stored.backup, proxy.url, prefix=SETTINGS, accept=other_risk, **LONG_TIMEOUTS)
 
     assert scene.read(SETTINGS) is None
 

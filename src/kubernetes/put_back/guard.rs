@@ -20,7 +20,7 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// Checks the namespaces and the definitions of the objects in each transaction.
 pub(super) struct ParentGuard<'a> {
     options: &'a CheckOptions,
-    /// The keys that the review has required. Empty for other data, and if the put-back is forced.
+    /// The keys that the review has required. Empty for other data.
     required: &'a HashSet<Vec<u8>>,
     checked: HashMap<Vec<u8>, Instant>,
 }

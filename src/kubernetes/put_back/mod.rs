@@ -32,7 +32,7 @@ use self::guard::ParentGuard;
 use self::review::Review;
 use super::{Decoder, Layout, ObjectKey};
 use crate::base::error::{Error, Refusal, Result};
-use crate::base::problem::{Problem, ProblemId, Problems};
+use crate::base::problem::{Problem, Problems};
 use crate::base::progress::Progress;
 use crate::base::risk::Accepted;
 use crate::commands::put_back::{PutBackPlan, PutBackReport};
@@ -76,13 +76,6 @@ impl CheckedPlan {
         let accepted = outcome.refusals.extract_if(.., |one| options.accepted.has(one.code));
         let accepted = accepted.map(|one| Problem::risk(one.code, one.message)).collect();
         outcome.warnings = options.accepted.check(accepted)?.and(outcome.warnings);
-        // The guard would stop the writes for the same reasons.
-        if [ProblemId::BeingDeleted, ProblemId::NoDefinition, ProblemId::NoNamespace]
-            .iter()
-            .any(|id| options.accepted.has(*id))
-        {
-            outcome.required.clear();
-        }
         if !outcome.ranks.is_empty() {
             let mut ranked: Vec<_> = outcome.ranks.into_iter().zip(mem::take(&mut plan.changes)).collect();
             ranked.sort_by_key(|(rank, _)| *rank);

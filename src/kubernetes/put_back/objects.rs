@@ -196,7 +196,7 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
                     .warnings
                     .add(ProblemId::Unchecked, &item.change.key, cause, || format!("pass {ENCRYPTION_CONFIG}"));
             }
-            review.required.insert(parent);
+            require(review, parent, found, ProblemId::NoNamespace);
             return Ok(());
         }
     };
@@ -214,6 +214,14 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
     Ok(())
 }
 
+/// Lets the guard watch a namespace or a definition, unless the user has accepted what the guard would stop for.
+fn require(review: &mut Review<'_>, parent: Vec<u8>, found: &Facts, risk: ProblemId) {
+    // A parent that is written as being deleted has its own refusal.
+    if !found.is_being_deleted && !review.options.accepted.has(risk) {
+        review.required.insert(parent);
+    }
+}
+
 /// Without its definition, an object is invisible. In a version that the definition lacks, it breaks each list.
 fn check_definition(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, future: &Future) -> Result<()> {
     let Some(parent) = item.place.definition_key() else { return Ok(()) };
@@ -228,7 +236,7 @@ fn check_definition(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, fut
                 let advice = || "add this version to the definition, or use a newer backup".to_owned();
                 review.refusals.add(ProblemId::UnknownVersion, key, &cause, advice);
             }
-            review.required.insert(parent);
+            require(review, parent, found, ProblemId::NoDefinition);
         }
         // The resources of an extension API server have no definition.
         None if !is_stored(review, &parent)? => {}
