@@ -79,7 +79,9 @@ pub(super) fn check_bump(plan: &RestorePlan<'_>, repository: Option<&SeenRevisio
             BUMP_REVISION.number(enough)
         )
     };
-    let danger = if to > seen {
+    let danger = if to > seen && plan.membership.members.len() == 1 {
+        "leaves too small a margin: the cluster may have gone on since, and its clients would then"
+    } else if to > seen {
         "leaves too small a margin: other members may have higher revisions, and their clients would then"
     } else {
         "is not enough: clients would"
