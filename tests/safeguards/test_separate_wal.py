@@ -54,6 +54,24 @@ def test_a_restore_without_the_flag_stops_and_its_advice_works(scene, wal_dir, t
     assert (scene.read_owner(), read_old_owner(scene)) == ("alice", b"bob")
 
 
+@oldest_and_newest
+def test_a_wal_that_was_left_behind_does_not_hide_the_separate_one(scene, wal_dir, tmp_path):
+    scene.cluster.stop()
+    shutil.copytree(wal_dir, tmp_path / "left behind")
+    scene.cluster.start()
+    scene.put("/app/owner", "carol")
+    scene.cluster.stop()
+    (tmp_path / "left behind").rename(scene.members[0].wal_dir)
+    (tmp_path / "wal").symlink_to(wal_dir)
+
+    done = scene.restore()
+
+    assert list_risks(done) == ["wal-elsewhere"]
+    paste(done, tmp_path)
+    scene.restore_all("--wal-dir", wal_dir)
+    assert (scene.read_owner(), read_old_owner(scene)) == ("alice", b"carol")
+
+
 def test_data_that_was_moved_aside_shows_the_separate_wal(scene):
     scene.cluster.stop()
     scene.members[0].data_dir.rename(f"{scene.members[0].data_dir}.bak")

@@ -239,8 +239,8 @@ problem_ids! {
         /// In `prune`: the rules would delete backups that an earlier policy keeps. `prune` does not stop, but keeps
         /// them.
         ShorterPolicy = "shorter-policy",
-        /// In `restore`: the old data has no WAL, and `--wal-dir` is missing. Accept this only if etcd has no separate
-        /// WAL directory.
+        /// In `restore`: the WAL of the old data is missing or older than its database, and `--wal-dir` was not given.
+        /// Accept this only if etcd has no separate WAL directory.
         WalElsewhere = "wal-elsewhere",
         /// The source is a data directory whose WAL is missing or can't be added, or a `member/snap/db` that lacks
         /// committed writes of its WAL. The last writes may be lost.

@@ -19,14 +19,17 @@ use crate::base::problem::{Problem, ProblemId};
 use crate::member::{find_member_lock, has_data, has_member};
 use crate::storage::disk::{PinnedDir, list_content};
 
-/// Finds old data without a WAL, if the options name no WAL directory.
+/// Finds old data whose WAL is missing, or is older than its database, if the options name no WAL directory.
 pub(super) fn check_missing(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Problem> {
-    let data_dir = &inputs.options.data_dir;
-    let old_dir = if has_member(data_dir) { data_dir } else { &plan.old_members.last_used()?.data_dir };
+    let (data_dir, last_used) = (&inputs.options.data_dir, plan.old_members.last_used());
+    let old_dir = if has_member(data_dir) { data_dir } else { &last_used?.data_dir };
     let has_database = || old_dir.join("member/snap").exists() && has_data(old_dir);
-    (inputs.options.wal_dir.is_none() && lacks_wal(old_dir) && has_database()).then(|| {
+    let is_stale = last_used.is_some_and(|old| old.defects.iter().any(|defect| defect.code == "wal-behind-database"));
+    let state =
+        if lacks_wal(old_dir) { "no WAL" } else { is_stale.then_some("a WAL that is older than its database")? };
+    (inputs.options.wal_dir.is_none() && has_database()).then(|| {
         let message = format!(
-            "the old data in {} has no WAL. If etcd has no wal-dir setting, the WAL is lost, and this restore is safe. \
+            "the old data in {} has {state}. If etcd has no wal-dir setting, the WAL is lost, and this restore is safe. \
              If etcd has one, it would replay the old WAL from there, and undo the restore. In that case, with that \
              directory as WAL_DIR, first run: {} ; then restore with {}",
             shell_word(old_dir),
