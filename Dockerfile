@@ -1,6 +1,6 @@
 # The dcos-etcd image. Its build needs nothing but Docker:
 #
-#     docker build --tag localhost/dcos-etcd:0.8.0 .
+#     docker build --tag localhost/dcos-etcd:0.9.0 .
 #
 # It uses no feature of BuildKit, because the Docker packages of some distributions lack Buildx.
 

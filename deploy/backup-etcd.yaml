@@ -36,7 +36,7 @@ spec:
             runAsGroup: 0
           containers:
             - name: backup
-              image: localhost/dcos-etcd:0.8.0
+              image: localhost/dcos-etcd:0.9.0
               # For alerts, add "--ping-url=URL" with the quotes.
               args: [backup, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:

@@ -39,7 +39,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: localhost/dcos-etcd:0.8.0  # EDIT: the image in your registry
+              image: localhost/dcos-etcd:0.9.0  # EDIT: the image in your registry
               # For alerts, add "--ping-url=URL" with the quotes.
               args: [backup, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:

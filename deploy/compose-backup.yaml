@@ -9,7 +9,7 @@ networks:
 
 services:
   backup:
-    image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.8.0}
+    image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.9.0}
     # For alerts, add --ping-url URL, or --metrics-address :9479 for a Prometheus in the same network.
     command: backup --every 1h --keep-daily 14 --max-rate 50MiB
     environment:

@@ -35,7 +35,7 @@ spec:
             runAsGroup: 0
           containers:
             - name: defrag
-              image: localhost/dcos-etcd:0.8.0
+              image: localhost/dcos-etcd:0.9.0
               args: [defrag, --min-gain=100MiB, --yes]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}

@@ -34,7 +34,7 @@ spec:
         runAsGroup: 0
       containers:
         - name: record
-          image: localhost/dcos-etcd:0.8.0
+          image: localhost/dcos-etcd:0.9.0
           # For alerts, add "--ping-url=URL" with the quotes, or --metrics-address=:9479, which opens that port on the node.
           args: [record, --backup-every=1h, --keep-daily=14, --max-rate=50MiB]
           env:

@@ -16,7 +16,7 @@ spec:
         runAsGroup: 0
       containers:
         - name: volume
-          image: localhost/dcos-etcd:0.8.0
+          image: localhost/dcos-etcd:0.9.0
           args: [ARGUMENTS]
           volumeMounts:
             - {name: data, mountPath: /volume}

@@ -31,6 +31,7 @@ FORMATS = {
     "c4f49b43cf": 2,
     "a390b9487b": 2,
     "0.8.0": 2,
+    "0.9.0": 2,
 }
 """The archive format of each release, from the oldest to the newest."""
 
@@ -98,13 +99,13 @@ def test_each_release_has_small_files():
         (FILES, "c4f49b43cf"),
         (DANGERS, "a390b9487b"),
         (COPIES, "0.8.0"),
+        (ROLES, "0.9.0"),
     )
     releases = list(FORMATS)
     for paths, first in first_releases:
         assert {path.parent.name for path in paths} == set(releases[releases.index(first) :])
-    assert ROLES
     for release in RELEASES.iterdir():
-        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 320_000, release.name
+        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 360_000, release.name
 
 
 @pytest.mark.parametrize("path", ARCHIVES, ids=name_of)

@@ -8,9 +8,10 @@ from __future__ import annotations
 import json
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
-from kubeadm.steps import as_site, back_up
+from kubeadm.steps import as_site, back_up, wait_for_health
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, JOURNAL, Site, build_command
 from support.machines.hosts import Host
@@ -25,7 +26,7 @@ def save_journal(member: Host, kind: str, directory: Path) -> None:
     (directory / f"journal-{kind}-{journal['state']}{suffix}.json").write_bytes(content)
 
 
-def write_journals(site: Site, kind: str, directory: Path) -> None:
+def write_journals(site: Site, kind: str, directory: Path, wait: Callable[[], object] = tuple) -> None:
     """Saves the journal of an interrupted recovery, and those after it was resumed and undone."""
     first = site.members[0]
     kill_at(site, Point("exchange"), BACKUP)
@@ -33,6 +34,7 @@ def write_journals(site: Site, kind: str, directory: Path) -> None:
     for action in ("--resume", "--undo"):
         first.machine.run_checked(*build_command(first, "recover", action, "--yes"), timeout=SLOW)
         save_journal(first, kind, directory)
+        wait()
 
 
 if __name__ == "__main__":
@@ -46,4 +48,5 @@ if __name__ == "__main__":
         with KubeadmCluster(Path(scratch, "kubeadm")) as cluster:
             cluster.create()
             back_up(cluster)
-            write_journals(as_site(cluster), "kubeadm", target)
+            # The plan of the undo must see the first writes of the API servers. Otherwise it promises to lose none.
+            write_journals(as_site(cluster), "kubeadm", target, lambda: wait_for_health(cluster))
