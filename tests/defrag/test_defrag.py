@@ -165,7 +165,7 @@ def test_it_stops_when_a_member_is_down(start, monkeypatch):
     monkeypatch.setattr(Cluster, "run", run_and_fail)
     monkeypatch.setattr("dcos_etcd._cluster.defrag.run._SETTLE_TIME", 1)
 
-    with pytest.raises(dcos_etcd.DefragError, match=f"{second.name} does not serve.*up to {first.name} are"):
+    with pytest.raises(dcos_etcd.DefragError, match=f"{second.name} does not serve.*so far: {first.name};"):
         dcos_etcd.defrag(**cluster.access | PATIENT)
     done = defrag(cluster, "--compact", "--yes")
 

@@ -89,7 +89,7 @@ def test_a_release_that_can_lose_data_is_refused(cluster, monkeypatch):
 
 def test_a_grpc_proxy_is_no_member(cluster, tmp_path):
     with run_grpc_proxy(cluster, tmp_path) as proxy:
-        check_refused(cluster, proxy, "no voting member has listed the members")
+        check_refused(cluster, proxy, "lead only to proxies or learners")
 
 
 def test_a_load_balancer_is_no_address_of_a_member(closed_url):

@@ -142,7 +142,10 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
     voters = list_voters(members)
     # Neither a learner nor a proxy lists the members.
     if not (voters and diagnosis.members):
-        raise DefragError(f"no voting member has listed the members; give the address of one ({option('endpoints')})")
+        raise DefragError(
+            "the endpoints lead only to proxies or learners, which don't list the members; give the address of a "
+            f"voting member ({option('endpoints')})"
+        )
     spaces = _read_as_root(cluster, voters)
     _check_choice(request, voters)
     alarmed = spaces[voters[0].id].alarmed
@@ -208,7 +211,7 @@ def _check_health(diagnosis: Diagnosis) -> None:
         reasons = tuple((member.endpoint, member.error or "") for member in diagnosis.endpoints)
         raise NoEndpointAvailableError(f"{fault.message}: {fault.evidence}", tried=reasons)
     if fault and fault.id == "access-denied":
-        raise AccessDeniedError(f"{fault.message}: {fault.evidence}. {fault.advice}", endpoint=fault.endpoint)
+        raise AccessDeniedError(f"{fault.message}: {fault.evidence}", endpoint=fault.endpoint)
     if fault:
         raise _unhealthy(fault.message)
     if old := [

@@ -31,7 +31,7 @@ class Run:
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         self._cluster, self._plan, self._caller = cluster, plan, cluster.caller
         self._voters = list_voters(plan.report.members)
-        self._done: list[str] = []
+        self._done: dict[str, str] = {}
 
     def carry_out(self) -> DefragReport:
         revision = self._plan.report.compact_revision
@@ -67,8 +67,8 @@ class Run:
         self._caller.report(DefragProgress(member=member.name, step="defragmenting"))
         self._caller.note = f"{member.name} may still be defragmenting; when it answers, {_AGAIN}"
         self._cluster.run(member, "defragment")
-        self._done.append(member.id)
-        self._caller.note = f"the members up to {member.name} are defragmented; {_AGAIN}"
+        self._done[member.id] = member.name
+        self._caller.note = f"defragmented so far: {', '.join(self._done.values())}; {_AGAIN}"
         return replace(member, size_after=self._cluster.read_space(member).size)
 
     def _wait_for_snapshots(self, member: DefragMember) -> tuple[Space, bool]:
