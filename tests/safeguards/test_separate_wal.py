@@ -1,5 +1,6 @@
 """A restore by hand never leaves the old WAL of a separate `wal-dir` where etcd would replay it."""
 
+import asyncio
 import re
 import shutil
 import subprocess
@@ -8,7 +9,9 @@ from functools import partial
 import pytest
 
 import dcos_etcd
+from dcos_etcd import aio
 from dcos_etcd._base.notes import get_notes
+from discovery.trees import Tree
 from safeguards.restores import Scene, follow_hint, list_risks, unchanged
 from support.etcd.releases import oldest_and_newest
 
@@ -70,6 +73,37 @@ def test_a_wal_that_was_left_behind_does_not_hide_the_separate_one(scene, wal_di
     paste(done, tmp_path)
     scene.restore_all("--wal-dir", wal_dir)
     assert (scene.read_owner(), read_old_owner(scene)) == ("alice", b"carol")
+
+
+@pytest.fixture
+def unit(monkeypatch, tmp_path):
+    """Lets discovery read a unit below another root, in which etcd has the data directory `/data`."""
+    tree = Tree(tmp_path / "root")
+    monkeypatch.setattr("dcos_etcd._commands.restore.discover_member", tree.discover)
+    (tree / "/data").mkdir()
+
+    def write(wal_dir):
+        tree.service(f"ExecStart=/usr/bin/etcd --name m1 --data-dir /data --wal-dir {wal_dir}")
+        return {"data_dir": tree / "/data", "name": "m1", "initial_cluster": "m1=http://127.0.0.1:2380"}
+
+    return write
+
+
+@pytest.mark.parametrize("restore", [dcos_etcd.restore, lambda *args, **more: asyncio.run(aio.restore(*args, **more))])
+def test_the_unit_shows_the_separate_wal_of_an_empty_data_directory(archive, unit, restore):
+    member = unit("/wal")
+    wal_dir = member["data_dir"].with_name("wal")
+
+    with unchanged(member["data_dir"]), pytest.raises(dcos_etcd.RiskError, match=f"wal_dir='{wal_dir}'"):
+        restore(archive, **member)
+
+    assert restore(archive, **member, dry_run=True, accept="wal-elsewhere").dry_run
+    assert restore(archive, **member, wal_dir=wal_dir).wal_dir == wal_dir
+
+
+def test_the_unit_refuses_no_restore_that_etcd_would_use_or_never_see(archive, unit, tmp_path):
+    assert dcos_etcd.restore(archive, **unit("/wal") | {"data_dir": tmp_path / "trial"}).wal_dir.exists()
+    assert dcos_etcd.restore(archive, **unit("/data/member/wal")).wal_dir.exists()
 
 
 def test_data_that_was_moved_aside_shows_the_separate_wal(scene):

@@ -239,7 +239,7 @@ problem_ids! {
         /// In `prune`: the rules would delete backups that an earlier policy keeps. `prune` does not stop, but keeps
         /// them.
         ShorterPolicy = "shorter-policy",
-        /// In `restore`: the WAL of the old data is missing or older than its database, and `--wal-dir` was not given.
+        /// In `restore`: `--wal-dir` was not given, but etcd's settings have a `wal-dir`, or the old data lacks its current WAL.
         /// Accept this only if etcd has no separate WAL directory.
         WalElsewhere = "wal-elsewhere",
         /// The source is a data directory whose WAL is missing or can't be added, or a `member/snap/db` that lacks
