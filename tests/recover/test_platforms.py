@@ -92,7 +92,8 @@ def test_each_step_is_the_smallest_one_of_the_distribution(servers, request):
     )
     assert reset in call(first, "recover", "--from-member", "node1", "--dry-run").stderr
 
-    first.run(f"dcos-etcdctl backup /root/a.tar.zst --command-timeout 1s; {stop}; rm -r {data}/member")
+    first.run("dcos-etcdctl backup /root/a.tar.zst --command-timeout 1s --accept no-quorum")
+    first.run(f"{stop}; rm -r {data}/member")
     flags = ["--all-members", "--hosts", ",".join(one.ip for one in servers)]
     export, _, restore, _ = list_commands(wait_for(first, "quorum-lost", *flags)["advice"])
     file = export.split()[3]

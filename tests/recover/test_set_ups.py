@@ -82,7 +82,8 @@ def test_recovers_machines_without_data_and_undo_keeps_them_stopped(own_site: Si
 
     assert done.returncode == 0, done.stderr
     assert site.read().keys == SAVED
-    assert "etcd must stay stopped on" in " ".join(site.succeed("--undo", "--yes", site.hosts)["report"]["warnings"])
+    undone = site.succeed("--undo", "--yes", "--accept=revision-not-raised", site.hosts)
+    assert "etcd must stay stopped on" in " ".join(undone["report"]["warnings"])
     for member in site.members:
         assert is_stopped(member)
         assert not member.host_path(f"{member.data_dir}/member").exists()
