@@ -184,9 +184,14 @@ def test_a_first_node_that_was_restored_alone_is_a_split(cluster):
 
     repeat_until(lambda: diagnose(first), lambda report: not report["healthy"])
     finding = diagnose(first, "--all-members")["findings"][0]
-    first.run(f"{list_commands(finding)[-1]} --yes")
+    replace = f"{list_commands(finding)[-1]} --yes"
+    refused = first.machine.run("sh", "-c", replace, timeout=SLOW)
+    [recover] = set(re.findall(r'"(dcos-etcdctl recover [^"]*)"', refused.stderr))
+    first.run(f"{replace} --accept revision-not-raised")
+    first.run(f"{recover} --yes")
 
     wait_for_health(cluster)
+    cluster.add_workload()  # the controllers and kubelets have seen the revisions of the first node
     assert (finding["id"], "replace-member cp1" in finding["advice"]) == ("own-cluster", True)
 
 

@@ -314,7 +314,8 @@ problem_ids! {
         /// In `backup FILE`: the file is saved, but its member had no quorum, so it may lack the last writes. With the
         /// alarm `CORRUPT`, the code is `data-doubtful`.
         NoQuorum = "no-quorum",
-        /// In `recover --undo`: the old data is back, but clients that watch keys would miss changes.
+        /// In `recover --undo` and `replace-member`: clients have seen a higher revision than the cluster then has, so those
+        /// that watch keys would miss changes.
         RevisionNotRaised = "revision-not-raised",
         /// In `drill` and `copy --drill`: values that are encrypted at rest could not be tested.
         Unproven = "unproven",

@@ -19,13 +19,16 @@ from dcos_etcd._cluster.replace.loss import Loss, check_consent, find_loss
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models._problems import make_problem, make_risk
 from dcos_etcd.models.advice import (
     on_etcd,
 )
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._cluster.judge.verdict import Step, Verdict
 lazy from dcos_etcd._cluster.replace.finding import Request, Scene
+
+_FAR_AHEAD = 500_000_000
+"""A lead in revisions that only a restore gives. The cluster soon makes up for a smaller one."""
 
 
 @model(kw_only=False)
@@ -99,7 +102,27 @@ def _survey_others(fleet: Fleet, request: Request, scene: Scene, earlier: dict[s
 
 
 def _find_risks(fleet: Fleet, scene: Scene) -> tuple[Problem, ...]:
-    return (*check_members(fleet.access.named, scene.surveys), *fleet.access.transport.list_risks([scene.host]))
+    return (
+        *check_members(fleet.access.named, scene.surveys),
+        *fleet.access.transport.list_risks([scene.host]),
+        *_check_revision(scene),
+    )
+
+
+def _check_revision(scene: Scene) -> Iterator[Problem]:
+    """Find a member that was restored alone. Its clients would wait for revisions that the cluster never reaches."""
+    # A restore writes only entries of the first term, so a later one shows that the data has had a leader.
+    served = [one.revision or 0 for one in (scene.target, *scene.old_hosts.values()) if one.log and one.log.end[0] > 1]
+    source, revision = max(((host, one.revision or 0) for host, one in scene.others.items()), key=lambda one: one[1])
+    if (seen := max(served, default=0)) > revision + _FAR_AHEAD:
+        recover = Command(PROGRAM, "recover", "--from-member", source, *hosts_flag(scene.surveys), Need.MEMBERS)
+        yield make_risk(
+            "revision-not-raised",
+            f"{scene.target.setup.name} has served revision {seen}, and the cluster has only {revision}, so clients "
+            "that have watched this member would miss all further writes. After the replacement, restart them: on "
+            "Kubernetes, these are the control plane and all kubelets. Or raise the revision then, which stops the "
+            f'cluster briefly: "{recover}"',
+        )
 
 
 def advise_salvage(scene: Scene) -> str:
