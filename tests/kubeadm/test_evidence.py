@@ -186,9 +186,12 @@ def test_a_first_node_that_was_restored_alone_is_a_split(cluster):
     finding = diagnose(first, "--all-members")["findings"][0]
     replace = f"{list_commands(finding)[-1]} --yes"
     refused = first.machine.run("sh", "-c", replace, timeout=SLOW)
-    [recover] = set(re.findall(r'"(dcos-etcdctl recover [^"]*)"', refused.stderr))
     first.run(f"{replace} --accept revision-not-raised")
-    first.run(f"{recover} --yes")
+    check_error(refused, "restart the API server, controller manager and scheduler of each node, and then all kubelets")
+    for node in cluster.planes:
+        node.run("pkill -KILL -x 'kube-(apiserver|controller|scheduler)'")
+    for node in cluster.nodes:
+        node.run("systemctl restart kubelet")
 
     wait_for_health(cluster)
     cluster.add_workload()  # the controllers and kubelets have seen the revisions of the first node

@@ -29,13 +29,10 @@ def test_a_member_that_has_served_far_higher_revisions_is_a_risk(site, is_stoppe
     if is_stopped:
         member.stop()
 
-    with site.refuses(rf"has served revision {seen}.*recover --from-member [ab] ", dcos_etcd.RiskError):
+    with site.refuses(f"has served revision {seen}, ", dcos_etcd.RiskError):
         site.plan_replacement(drop_writes=True).apply()
-    site.plan_replacement(drop_writes=True).apply(accept="revision-not-raised")
-    plan = site.plan(from_member="a")
-    plan.apply(accept=[risk.code for risk in plan.risks])
 
-    assert connect(site.cluster, member.client_url).read_revision() > seen
+    assert site.plan_replacement(drop_writes=True).apply(accept="revision-not-raised").revision < seen
 
 
 def test_restored_data_that_has_never_served_is_no_risk(site):

@@ -113,15 +113,13 @@ def _check_revision(scene: Scene) -> Iterator[Problem]:
     """Find a member that was restored alone. Its clients would wait for revisions that the cluster never reaches."""
     # A restore writes only entries of the first term, so a later one shows that the data has had a leader.
     served = [one.revision or 0 for one in (scene.target, *scene.old_hosts.values()) if one.log and one.log.end[0] > 1]
-    source, revision = max(((host, one.revision or 0) for host, one in scene.others.items()), key=lambda one: one[1])
-    if (seen := max(served, default=0)) > revision + _FAR_AHEAD:
-        recover = Command(PROGRAM, "recover", "--from-member", source, *hosts_flag(scene.surveys), Need.MEMBERS)
+    seen, revision = max(served, default=0), max(one.revision or 0 for one in scene.others.values())
+    if seen > revision + _FAR_AHEAD:
         yield make_risk(
             "revision-not-raised",
             f"{scene.target.setup.name} has served revision {seen}, and the cluster has only {revision}, so clients "
-            "that have watched this member would miss all further writes. After the replacement, restart them: on "
-            "Kubernetes, these are the control plane and all kubelets. Or raise the revision then, which stops the "
-            f'cluster briefly: "{recover}"',
+            "that have watched this member would miss all further writes. Restart them after the replacement. On "
+            "Kubernetes, restart the API server, controller manager and scheduler of each node, and then all kubelets",
         )
 
 
