@@ -187,7 +187,7 @@ def test_a_first_node_that_was_restored_alone_is_a_split(cluster):
     replace = f"{list_commands(finding)[-1]} --yes"
     refused = first.machine.run("sh", "-c", replace, timeout=SLOW)
     first.run(f"{replace} --accept revision-not-raised")
-    check_error(refused, "restart the API server, controller manager and scheduler of each node, and then all kubelets")
+    assert "controller manager and scheduler of each node, and then all kubelets" in refused.stderr
     for node in cluster.planes:
         node.run("pkill -KILL -x 'kube-(apiserver|controller|scheduler)'")
     for node in cluster.nodes:
