@@ -47,6 +47,9 @@ class Operator:
         first = next(iter(report["findings"]), None)
         self.log.append(json.dumps(first, indent=1))
         self.has_named_loss |= any(one["id"] == "started-empty" for one in report["findings"])
+        # The operator has read of the loss, and restores no backup for it.
+        if first and first["id"] == "started-empty" and not report["healthy"] and not self.choose(first):
+            return self.diagnose(member, f"{command} --accept started-empty")
         # A cluster serves even if some of its members can't call each other, so that is only a warning.
         if any(one["id"] == "peers-would-fail" and _FIREWALL in one["evidence"] for one in report["findings"]):
             self._use_hands({"id": "peers-would-fail", "advice": "Check the network"})
@@ -77,7 +80,13 @@ class Operator:
 
         for _ in range(MAX_STEPS):
             count = len(self.steps)
-            state = wait_until(lambda old=count: "healthy" if is_healthy() else len(self.steps) > old, self.patience)
+            try:
+                state = wait_until(
+                    lambda old=count: "healthy" if is_healthy() else len(self.steps) > old, self.patience
+                )
+            except AssertionError as error:
+                error.add_note("\n".join([f"after the steps {self.steps}:", *self.log[-4:]]))
+                raise
             if state == "healthy":
                 return [command for _, command in self.steps]
         raise AssertionError("\n".join(["there is no way out", *self.log]))
