@@ -189,7 +189,7 @@ def test_a_first_node_that_was_restored_alone_is_a_split(cluster):
     first.run(f"{replace} --accept revision-not-raised")
     assert "controller manager and scheduler of each node, and then all kubelets" in refused.stderr
     for node in cluster.planes:
-        node.run("pkill -KILL -x 'kube-(apiserver|controller|scheduler)'")
+        node.run("pkill -KILL -x 'kube-(apiserver|controller|scheduler)' || true")
     for node in cluster.nodes:
         node.run("systemctl restart kubelet")
 
