@@ -104,7 +104,9 @@ def restore_after_the_wal_was_removed(tester: AdviceTester) -> None:
     cluster = tester.start_single_member(binaries=find_etcd("3.5"))
     remove_wal(cluster)
 
-    tester.back_up_and_restore(tester.wait_for_advice("requests-time-out", "dcos-etcdctl backup"))
+    # A WAL that etcd has begun again looks like one that was left behind when the WAL got its own directory.
+    advice = tester.wait_for_advice("requests-time-out", "dcos-etcdctl backup")
+    tester.back_up_and_restore(advice, "--accept wal-elsewhere")
 
     connect(cluster).put(b"/new", b"")
 

@@ -135,9 +135,9 @@ class AdviceTester:
         member.start()
         self.follow_advice("member-is-learner", "etcdctl member promote")
 
-    def back_up_and_restore(self, advice: str) -> None:
+    def back_up_and_restore(self, advice: str, flags: str = "") -> None:
         """Runs the backup commands in an advice, restores all members, and starts them."""
-        restore = self.back_up(advice)
+        restore = f"{self.back_up(advice)} {flags}"
         for member in self.cluster.members:
             member.kill()  # a leader that is stopped can try for seconds to transfer its leadership
         for member in self.cluster.members:
