@@ -159,11 +159,11 @@ def restore(
     if wal_dir or accept is REVIEWED or cluster == _LONE_MEMBER or exists(Path(data_dir, "member")):
         return task
 
-    async def check_and_restore(run: Runner) -> RestoreReport:
+    async def steps(run: Runner) -> RestoreReport:
         notes = await run(BlockingTask(partial(_check_wal_setting, Path(data_dir), for_core["accept"])))
         return add_problems(await run(task), notes)
 
-    return Steps(check_and_restore)
+    return Steps(steps)
 
 
 def _check_wal_setting(data_dir: Path, accepted: list[str]) -> tuple[Problem, ...]:
