@@ -3,6 +3,7 @@
 This module does not exist at run time: import it under `TYPE_CHECKING`. The paths below are relative to `src`.
 """
 
+from pathlib import Path
 from typing import Any, Generic, Literal, NotRequired, TypeAlias, TypedDict, TypeVar, overload
 
 from dcos_etcd import models
@@ -65,6 +66,7 @@ class RestoreOptions(FileOptions):
 
     data_dir: str
     wal_dir: str | None
+    etcd_wal_dir: Path | None
     existing: Literal["refuse", "keep", "discard"]
     copy_entries: list[str]
     owner: tuple[int, int] | None

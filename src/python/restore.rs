@@ -23,6 +23,7 @@ use crate::storage::Location;
 struct MemberFromPython {
     data_dir: PathBuf,
     wal_dir: Option<PathBuf>,
+    etcd_wal_dir: Option<PathBuf>,
     existing: String,
     copy_entries: Vec<String>,
     owner: Option<(u32, u32)>,
@@ -103,6 +104,7 @@ impl MemberFromPython {
             owner: self.owner,
             is_inner: self.is_inner,
             wal_dir: self.wal_dir,
+            etcd_wal_dir: self.etcd_wal_dir,
             bootstrap: BootstrapConfig {
                 name: self.name,
                 initial_cluster: self.initial_cluster,

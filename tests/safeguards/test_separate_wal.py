@@ -11,6 +11,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd import aio
 from dcos_etcd._base.notes import get_notes
+from dcos_etcd._machine.discovery.api import find_wal_dir
 from discovery.trees import Tree
 from safeguards.restores import Scene, follow_hint, list_risks, unchanged
 from support.etcd.releases import oldest_and_newest
@@ -79,12 +80,12 @@ def test_a_wal_that_was_left_behind_does_not_hide_the_separate_one(scene, wal_di
 def unit(monkeypatch, tmp_path):
     """Lets discovery read a unit below another root, in which etcd has the data directory `/data`."""
     tree = Tree(tmp_path / "root")
-    monkeypatch.setattr("dcos_etcd._commands.restore.discover_member", tree.discover)
+    monkeypatch.setattr("dcos_etcd._commands.restore.find_wal_dir", partial(find_wal_dir, root=tree.root))
     (tree / "/data").mkdir()
 
     def write(wal_dir):
-        tree.service(f"ExecStart=/usr/bin/etcd --name m1 --data-dir /data --wal-dir {wal_dir}")
-        return {"data_dir": tree / "/data", "name": "m1", "initial_cluster": "m1=http://127.0.0.1:2380"}
+        tree.service("ExecStart=/usr/bin/etcd --name m1 --data-dir /data" + f" --wal-dir {wal_dir}" * bool(wal_dir))
+        return {"data_dir": tree / "/data"}
 
     return write
 
@@ -94,7 +95,7 @@ def test_the_unit_shows_the_separate_wal_of_an_empty_data_directory(archive, uni
     member = unit("/wal")
     wal_dir = member["data_dir"].with_name("wal")
 
-    with unchanged(member["data_dir"]), pytest.raises(dcos_etcd.RiskError, match=f"wal_dir='{wal_dir}'"):
+    with unchanged(member["data_dir"]), pytest.raises(dcos_etcd.RiskError, match=f'wal_dir="{wal_dir}"'):
         restore(archive, **member)
 
     assert restore(archive, **member, dry_run=True, accept="wal-elsewhere").dry_run
@@ -104,6 +105,22 @@ def test_the_unit_shows_the_separate_wal_of_an_empty_data_directory(archive, uni
 def test_the_unit_refuses_no_restore_that_etcd_would_use_or_never_see(archive, unit, tmp_path):
     assert dcos_etcd.restore(archive, **unit("/wal") | {"data_dir": tmp_path / "trial"}).wal_dir.exists()
     assert dcos_etcd.restore(archive, **unit("/data/member/wal")).wal_dir.exists()
+
+
+@pytest.mark.parametrize("setting", ["/wal", None])
+def test_the_unit_shows_a_wrong_flag(archive, unit, tmp_path, setting):
+    with pytest.raises(dcos_etcd.RiskError, match="would ignore the restored one"):
+        dcos_etcd.restore(archive, **unit(setting), wal_dir=tmp_path / "mistyped")
+
+
+def test_the_unit_shows_whether_a_missing_wal_is_lost_or_elsewhere(archive, unit):
+    data_dir = dcos_etcd.restore(archive, **unit(None)).data_dir
+    shutil.rmtree(data_dir / "member/wal")
+
+    with pytest.raises(dcos_etcd.RiskError, match="reads its WAL from"):
+        dcos_etcd.restore(archive, **unit("/wal"), existing="keep")
+
+    assert dcos_etcd.restore(archive, **unit(None), existing="keep").wal_dir.exists()
 
 
 def test_data_that_was_moved_aside_shows_the_separate_wal(scene):

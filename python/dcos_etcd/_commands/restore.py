@@ -1,14 +1,12 @@
 """Creates the data directory of one member from a snapshot."""
 
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, SupportsIndex, Unpack
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.options import option
-from dcos_etcd._base.paths import clean_local_path, exists
+from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     ProgressArgument,
@@ -23,22 +21,20 @@ from dcos_etcd._calls.keywords import takes
 from dcos_etcd._calls.moments import Moment, Revision, Time, choose_moment
 from dcos_etcd._calls.options import RestoredData
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.risks import REVIEWED, check_risks, read_accepted
+from dcos_etcd._calls.risks import REVIEWED, read_accepted
+from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
-from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
-from dcos_etcd.models import DataDirMoveHooks, Problem, RestoreReport
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import DataDirMoveHooks, RestoreReport
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._problems import add_problems, make_risk
-lazy from dcos_etcd._calls.steps import Runner, Steps
-lazy from dcos_etcd._machine.discovery.api import discover_member
+from dcos_etcd.models._problems import add_problems
+lazy from dcos_etcd._machine.discovery.api import find_wal_dir
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data, DataOptions, RestoreOptions
 
 InitialCluster = str | Mapping[str, str | Iterable[str]]
-
-_LONE_MEMBER = "default=http://localhost:2380"
 
 
 class _Options(RestoredData, closed=True): ...
@@ -52,7 +48,7 @@ def restore(
     at: Time = None,
     data_dir: StrPath,
     name: str = "default",
-    initial_cluster: InitialCluster = _LONE_MEMBER,
+    initial_cluster: InitialCluster = "default=http://localhost:2380",
     initial_advertise_peer_urls: str | Iterable[str] | None = None,
     initial_cluster_token: str | None = None,
     wal_dir: StrPath | None = None,
@@ -131,6 +127,7 @@ def restore(
     for_core: RestoreOptions = {
         "data_dir": data_dir,
         "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
+        "etcd_wal_dir": None,
         "existing": existing,
         "copy_entries": to_list(copy_entries),
         "owner": check_pair("owner", owner, SupportsIndex, "(user_id, group_id)"),
@@ -147,37 +144,20 @@ def restore(
     hooks = (
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
-    core_task = _core.restore_snapshot(moment.source(path), for_core, has_hooks=bool(hooks))
+    source = moment.source(path)
     note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
     unfinished = recovery_warnings()
 
     def build_report(core_report: Data[RestoreReport]) -> RestoreReport:
         return add_problems(build_model(RestoreReport, core_report), unfinished)
 
-    task = StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
-    # The core finds a separate WAL by the old data. Without that, only the settings of this machine show it.
-    if wal_dir or accept is REVIEWED or cluster == _LONE_MEMBER or exists(Path(data_dir, "member")):
-        return task
-
     async def steps(run: Runner) -> RestoreReport:
-        notes = await run(BlockingTask(partial(_check_wal_setting, Path(data_dir), for_core["accept"])))
-        return add_problems(await run(task), notes)
+        if not for_core["is_inner"]:
+            for_core["etcd_wal_dir"] = await run(BlockingTask(partial(find_wal_dir, Path(data_dir))))
+        core_task = _core.restore_snapshot(source, for_core, has_hooks=bool(hooks))
+        return await run(StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note))
 
     return Steps(steps)
-
-
-def _check_wal_setting(data_dir: Path, accepted: list[str]) -> tuple[Problem, ...]:
-    """Refuse a restore without `wal_dir` for this machine's member, if its settings have a separate `wal-dir`."""
-    risks = []
-    with suppress(DiscoveryError, OSError):
-        setup, target = discover_member(), data_dir.resolve()
-        if setup.wal_dir and setup.data_dir.resolve() == target and setup.wal_dir.resolve() != target / "member/wal":
-            message = (
-                f"the etcd of this machine has the wal-dir {setup.wal_dir}, so it would ignore the restored WAL, and "
-                f"replay an old one from there. Restore with {option('wal_dir', str(setup.wal_dir))}"
-            )
-            risks.append(make_risk("wal-elsewhere", message))
-    return check_risks(risks, accepted)
 
 
 def data_options(

@@ -239,8 +239,8 @@ problem_ids! {
         /// In `prune`: the rules would delete backups that an earlier policy keeps. `prune` does not stop, but keeps
         /// them.
         ShorterPolicy = "shorter-policy",
-        /// In `restore`: `--wal-dir` was not given, but etcd's settings have a `wal-dir`, or the old data lacks its current WAL.
-        /// Accept this only if etcd has no separate WAL directory.
+        /// In `restore`: etcd's settings have another `wal-dir`, or they are unknown and the old data lacks its current WAL.
+        /// Accept this only if etcd will read the WAL where the restore writes it.
         WalElsewhere = "wal-elsewhere",
         /// The source is a data directory whose WAL is missing or can't be added, or a `member/snap/db` that lacks
         /// committed writes of its WAL. The last writes may be lost.

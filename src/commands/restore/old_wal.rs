@@ -19,8 +19,31 @@ use crate::base::problem::{Problem, ProblemId};
 use crate::member::{find_member_lock, has_data, has_member};
 use crate::storage::disk::{PinnedDir, list_content};
 
-/// Finds old data whose WAL is missing, or is older than its database, if the options name no WAL directory.
-pub(super) fn check_missing(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Problem> {
+/// Returns a risk if etcd may read another WAL than the restored one. Its settings decide, or else its old data.
+pub(super) fn check_place(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Problem> {
+    let message = match &inputs.options.etcd_wal_dir {
+        Some(setting) => compare_setting(setting, inputs.options),
+        None => find_missing(plan, inputs),
+    };
+    Some(Problem::risk(ProblemId::WalElsewhere, message?))
+}
+
+/// Describes how the WAL directory of etcd differs from that of the restore.
+fn compare_setting(setting: &Path, options: &RestoreOptions) -> Option<String> {
+    let (used, written) = (canonical_path(setting), options.wal_path());
+    (used != canonical_path(&written)).then(|| {
+        format!(
+            "the etcd of this machine reads its WAL from {}, so it would ignore the restored one in {}, and can undo \
+             the restore. Restore with {}",
+            shell_word(&used),
+            shell_word(&written),
+            WAL_DIR.text(&used.to_string_lossy())
+        )
+    })
+}
+
+/// Describes old data whose WAL is missing, or is older than its database, if the options name no WAL directory.
+fn find_missing(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<String> {
     let (data_dir, last_used) = (&inputs.options.data_dir, plan.old_members.last_used());
     let old_dir = if has_member(data_dir) { data_dir } else { &last_used?.data_dir };
     let has_database = || old_dir.join("member/snap").exists() && has_data(old_dir);
@@ -28,15 +51,14 @@ pub(super) fn check_missing(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) 
     let state =
         if lacks_wal(old_dir) { "no WAL" } else { is_stale.then_some("a WAL that is older than its database")? };
     (inputs.options.wal_dir.is_none() && has_database()).then(|| {
-        let message = format!(
+        format!(
             "the old data in {} has {state}. If etcd has no wal-dir setting, the WAL is lost, and this restore is safe. \
              If etcd has one, it would replay the old WAL from there, and undo the restore. In that case, with that \
              directory as WAL_DIR, first run: {} ; then restore with {}",
             shell_word(old_dir),
             advise_move("WAL_DIR", old_dir),
             WAL_DIR.text("WAL_DIR")
-        );
-        Problem::risk(ProblemId::WalElsewhere, message)
+        )
     })
 }
 

@@ -66,6 +66,8 @@ pub struct RestoreOptions {
     /// `--wal-dir`: the new WAL directory, which must be missing or empty. `None` means `member/wal` in the data
     /// directory.
     pub wal_dir: Option<PathBuf>,
+    /// The WAL directory with which this machine's etcd starts on `data_dir`. `None` if its settings are unknown.
+    pub etcd_wal_dir: Option<PathBuf>,
     /// Name of the restored member, and the members of the new cluster. Its token begins with the one that is given
     /// here, and ends with a hash of the data.
     pub bootstrap: BootstrapConfig,
@@ -98,6 +100,7 @@ impl RestoreOptions {
             copy_entries: Vec::new(),
             owner: None,
             wal_dir: None,
+            etcd_wal_dir: None,
             bootstrap,
             bump: Bump::Off,
             accepted: Accepted::default(),

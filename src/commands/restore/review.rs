@@ -57,7 +57,7 @@ pub(super) fn review(
         data.moved_locks = locks::find_replaced(member, plan, &plan.leased.list_holders(), progress)?;
         old.push(data);
     }
-    problems.extend(check_place(plan, inputs).into_iter().chain(old_wal::check_missing(plan, inputs)));
+    problems.extend(check_place(plan, inputs).into_iter().chain(old_wal::check_place(plan, inputs)));
     let effect = Effect::Member(Changes::from(&options.rewrite), describe_membership(plan, inputs));
     options.accepted.check(risks::find(problems, &new, &old, &effect))
 }

@@ -109,6 +109,17 @@ def find_among_several(is_meant: Callable[[MemberSetup], bool]) -> MemberSetup |
     return None
 
 
+def find_wal_dir(data_dir: Path, root: Path = Path("/")) -> Path | None:
+    """Return where this machine's etcd keeps the WAL of `data_dir`, or `None` if no settings show that."""
+    with suppress(DiscoveryError, OSError):
+        users = [one for one in _list_members(Machine(root)) if one.data_dir.resolve() == data_dir.resolve()]
+        if separate := next((one.wal_dir for one in users if one.wal_dir), None):
+            return separate
+        if users and not any(one.data_doubt or one.obstacles for one in users):
+            return data_dir / "member/wal"
+    return None
+
+
 def _full_name(unit: str) -> str:
     if not re.fullmatch(r"\w[\w:.@\\-]{0,240}", unit, re.ASCII):
         raise InvalidArgumentError(f"--unit: {unit!r} is not the name of a systemd unit, such as etcd.service")
