@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace
@@ -401,6 +401,22 @@ def test_a_connection_that_was_closed_between_two_requests_is_replaced(start):
         [state] = run_raw(links.probe(endpoints))
 
     assert (space["sends_snapshot"], state["has_quorum"], state["error"]) == (False, True, None)
+
+
+def test_a_connection_whose_login_has_failed_is_replaced(start):
+    cluster = start(1, "3.4", auth=True)
+    # A learner checks no password. In this release, it sends its status without one.
+    endpoint = cluster.add_member(learner=True).client_url
+    links = _core.MemberLinks(ClusterAccess([endpoint], None, cluster.access["user"], 60, 60))
+    [space] = run_raw(links.read_space([endpoint]))
+
+    def promote():
+        with suppress(CommandFailedError):  # until the learner has caught up
+            return cluster.etcdctl("member", "promote", space["member_id"], endpoints=cluster.endpoints[:1])
+
+    wait_until(promote)
+
+    assert run_raw(links.request(endpoint, "check-root", 0, member_id=int(space["member_id"], 16))) == ()
 
 
 def test_members_that_serve_only_their_own_machines_go_one_by_one(start):

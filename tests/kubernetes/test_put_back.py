@@ -150,21 +150,30 @@ def test_a_plan_is_reviewed_again_when_it_is_applied(scene: Scene) -> None:
     assert (plan.refusals, scene.read(SETTINGS)) == ((), None)
 
 
-@pytest.mark.parametrize("other_risk", [(), "no-definition", "being-deleted"])
-def test_a_namespace_that_goes_away_after_the_review_stops_the_writes(scene: Scene, other_risk) -> None:
-    scene.delete(SETTINGS)
+@pytest.mark.parametrize(
+    ("key", "parent", "other_risk"),
+    [
+        (SETTINGS, NAMESPACE, ()),
+        (SETTINGS, NAMESPACE, "no-definition"),
+        (SETTINGS, NAMESPACE, "being-deleted"),
+        (CACHE, DEFINITION, ()),
+        (CACHE, DEFINITION, "no-namespace"),
+    ],
+)
+def test_a_parent_that_goes_away_after_the_review_stops_the_writes(scene: Scene, key, parent, other_risk) -> None:
+    scene.delete(key)
 
-    def delete_namespace(number: int) -> None:
+    def delete_parent(number: int) -> None:
         if number == 2:  # the first request belongs to the review
-            scene.delete(NAMESPACE)
+            scene.delete(parent)
 
     with (
-        InterceptingProxy(scene.etcd.endpoints[0], NAMESPACE.encode(), delete_namespace) as proxy,
-        pytest.raises(PutBackStoppedError, match=f"0 of 1 changes confirmed: .*{NAMESPACE} is missing"),
+        InterceptingProxy(scene.etcd.endpoints[0], parent.encode(), delete_parent) as proxy,
+        pytest.raises(PutBackStoppedError, match=f"0 of 1 changes confirmed: .*{parent} is missing"),
     ):
-        dcos_etcd.put_back(scene.stored.backup, proxy.url, prefix=SETTINGS, accept=other_risk, **LONG_TIMEOUTS)
+        dcos_etcd.put_back(scene.stored.backup, proxy.url, prefix=key, accept=other_risk, **LONG_TIMEOUTS)
 
-    assert scene.read(SETTINGS) is None
+    assert scene.read(key) is None
 
 
 def test_a_custom_resource_needs_its_definition_and_its_version(scene: Scene) -> None:
