@@ -118,7 +118,8 @@ impl<'a> Search<'a> {
     }
 
     fn list(&self, repository: &Repository) -> Result<Survey<'a>> {
-        let mut survey = Survey::of_backups(repository, self.identities, now_seconds(), self.progress)?;
+        let list_backups = || Survey::of_backups(repository, self.identities, now_seconds(), self.progress);
+        let mut survey = Survey::with_status(repository, list_backups)?;
         if let Some(at) = self.selection.time() {
             survey.reach_back(at)?;
         }

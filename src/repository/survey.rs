@@ -69,6 +69,8 @@ pub struct Survey<'a> {
     others: Option<Found>,
     drills: DrillFiles,
     has_changes: bool,
+    /// The recorder's status, if it was read and the change files are not listed yet.
+    unused_status: Option<Result<Option<RecordingStatus>>>,
     /// True if the data will be read, so that a file without a fitting private key is of no use.
     needs_keys: bool,
     /// True if change files without a fitting private key are compared with their stored hashes.
@@ -85,28 +87,14 @@ impl<'a> Survey<'a> {
         now: u64,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        // The status is read first, because it is written after the files to which it refers.
-        let list_backups = || Self::of_backups(repository, identities, now, progress);
-        let (mut status, survey) = together(|| repository.changes.peek_status(), list_backups);
-        let mut survey = survey?;
-        if !survey.has_changes {
-            let files = survey.drills.list_during(&repository.drills, || repository.changes.list_after(&mut status));
-            survey.use_changes(files?, status?);
-        }
-        Ok(survey)
+        let mut survey = Self::with_status(repository, || Self::of_backups(repository, identities, now, progress))?;
+        survey.list_changes()?.map_or(Ok(survey), Err)
     }
 
-    /// Does the same as [`Self::of_own`] and [`Self::add_changes`], and waits for one request less.
-    pub fn of_own_with_changes(
-        repository: &Repository,
-        identities: &'a Identities,
-        now: u64,
-        progress: &'a dyn Progress,
-    ) -> Result<Self> {
-        let list_backups = || Self::of_own(repository, identities, now, progress);
+    /// Reads the recorder's status while `list_backups` runs, so that [`Self::add_changes`] waits for one request less.
+    pub fn with_status(repository: &Repository, list_backups: impl FnOnce() -> Result<Self>) -> Result<Self> {
         let (status, survey) = together(|| repository.changes.peek_status(), list_backups);
-        let mut survey = survey?;
-        survey.add_changes_after(|_| status).map(|()| survey)
+        Ok(Self { unused_status: Some(status), ..survey? })
     }
 
     /// Lists only the backups. They can be used even if the change files can't be listed.
@@ -192,6 +180,7 @@ impl<'a> Survey<'a> {
             others: None,
             drills: DrillFiles::default(),
             has_changes: false,
+            unused_status: None,
             needs_keys: false,
             checks_hashes: false,
             contents_budget: Budget::ALL,
@@ -332,23 +321,24 @@ impl<'a> Survey<'a> {
 
     /// Lists the change files, unless they are listed.
     pub fn add_changes(&mut self) -> Result<()> {
-        self.add_changes_after(ChangeLog::peek_status)
+        // Without the status, more plans have a warning, but they choose the same data.
+        self.list_changes().map(drop)
     }
 
-    fn add_changes_after(
-        &mut self,
-        read_status: impl FnOnce(&ChangeLog) -> Result<Option<RecordingStatus>>,
-    ) -> Result<()> {
-        if !self.has_changes {
-            let Repository { changes, drills, .. } = &self.repository;
-            let (files, status) = self.drills.list_during(drills, || {
-                let mut status = read_status(changes);
-                (changes.list_after(&mut status), status)
-            });
-            // Without the status, more plans have a warning, but they choose the same data.
-            self.use_changes(files?, status.ok().flatten());
+    /// Adds the change files once. Returns the error that has prevented reading the recorder's status, if any.
+    fn list_changes(&mut self) -> Result<Option<Error>> {
+        if self.has_changes {
+            return Ok(None);
         }
-        Ok(())
+        let Repository { changes, drills, .. } = &self.repository;
+        let (files, status) = self.drills.list_during(drills, || {
+            // The status is read first, because it is written after the files to which it refers.
+            let mut status = self.unused_status.take().unwrap_or_else(|| changes.peek_status());
+            (changes.list_after(&mut status), status)
+        });
+        let (status, error) = status.map_or_else(|error| (None, Some(error)), |status| (status, None));
+        self.use_changes(files?, status);
+        Ok(error)
     }
 
     fn use_changes(&mut self, files: Vec<ListedChangeFile>, status: Option<RecordingStatus>) {

@@ -117,7 +117,11 @@ fn attempt(
 ) -> Result<(PruneReport, BTreeSet<String>)> {
     // An earlier step of the job may have listed the repository.
     repository.location().forget();
-    let list = || Survey::of_own_with_changes(repository, &options.identities, now, progress);
+    let list = || {
+        let mut survey =
+            Survey::with_status(repository, || Survey::of_own(repository, &options.identities, now, progress))?;
+        survey.add_changes().map(|()| survey)
+    };
     let (survey, Plan { mut report, files, histories, knows_policy }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
     if survey.timeline().positions().is_empty() {
