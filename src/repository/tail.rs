@@ -79,7 +79,7 @@ impl Tail {
         let first = (revision + 1 - COMPARED_REVISIONS).max(files.first().map_or(0, |file| file.first_revision));
         let mut tail =
             Self { complete_from: first, is_incr: files.iter().any(ChangeFileName::is_incr), ..Self::default() };
-        let _ahead = Location::fetch_ahead(files.iter().map(|name| changes.locate(name)));
+        let _ahead = changes.fetch_ahead(files);
         for name in files {
             changes.read_file(name, identities)?.visit_revisions(revision, |recorded| {
                 for change in recorded.changes.iter().filter(|_| recorded.revision >= first.max(name.first_revision)) {

@@ -305,6 +305,7 @@ impl Scan<'_, '_> {
         for mut excerpt in timeline.excerpts(self.lead) {
             excerpt.files.retain(|file| !read.contains(&key(file)));
             let mut is_open = true;
+            let _ahead = changes.fetch_ahead(&excerpt.files);
             let result = changes.for_each_file(&excerpt.files, identities, &mut |name, file| {
                 is_open = self.read_file(&excerpt, name, file)?;
                 self.done += timeline.file_size(name);

@@ -24,6 +24,7 @@ use crate::snapshot::extend::{Changes, Entry, EntryVisitor, Extension, read_buck
 use crate::snapshot::read::{HashKvVariant, SnapshotReader};
 use crate::snapshot::schema::{KeyValue, Lease, UNKNOWN_LEASE_TTL, buckets};
 use crate::snapshot::verify::{PERMANENT, VerifiedSnapshot};
+use crate::storage::FetchedAhead;
 use crate::storage::encryption::Identities;
 
 /// Time to live in seconds of a lease that had expired before it was recorded.
@@ -150,12 +151,16 @@ struct HeaderSummary {
 struct RecordedChanges<'a> {
     data: &'a BackupWithChanges<'a>,
     progress: &'a dyn Progress,
+    /// The requests for the first visit, which are under way already.
+    ahead: Option<FetchedAhead>,
     headers: HeaderSummary,
     leases_without_ttl: Vec<i64>,
 }
 
 impl Changes for RecordedChanges<'_> {
     fn visit(&mut self, last_revision: i64, visit: &mut EntryVisitor<'_>) -> Result<()> {
+        let fetch = || self.data.change_log.fetch_ahead(self.data.files_up_to(last_revision));
+        let _ahead = self.ahead.take().unwrap_or_else(fetch);
         self.headers = self.data.visit_changes(last_revision, self.progress, visit)?;
         Ok(())
     }
@@ -177,11 +182,13 @@ impl BackupWithChanges<'_> {
     /// [`Error::Corrupt`] if a check fails. If the changes do not belong to the backup, its defect has the code
     /// [`OTHER_HISTORY`].
     pub fn write_database(&self, empty_file: &File, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
+        let ahead =
+            Some(self.change_log.fetch_ahead(self.file_with_compactions().into_iter().chain(self.change_files)));
         let compact_revision = self.last_compaction()?;
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let compaction = if is_compaction_in_backup { 0 } else { compact_revision };
-        let mut changes =
-            RecordedChanges { data: self, progress, headers: HeaderSummary::default(), leases_without_ttl: Vec::new() };
+        let (headers, leases_without_ttl) = Default::default();
+        let mut changes = RecordedChanges { data: self, progress, ahead, headers, leases_without_ttl };
         Extension { base: self.backup, revision: self.revision, compaction, progress }
             .write(&mut changes, empty_file)?;
         let RecordedChanges { headers, leases_without_ttl, .. } = changes;
@@ -209,11 +216,22 @@ impl BackupWithChanges<'_> {
         Ok(AuthStatus { enabled: self.backup.contents().auth_enabled, revision: revision.map(u64::from_be_bytes) })
     }
 
+    /// Returns the files that have the changes up to a revision.
+    fn files_up_to(&self, revision: i64) -> &[ChangeFileName] {
+        let count = self.change_files.partition_point(|file| file.first_revision <= revision);
+        self.change_files.get(..count).unwrap_or_default()
+    }
+
+    /// Returns the file whose header lists the last compactions. Gardener's files list none.
+    fn file_with_compactions(&self) -> Option<&ChangeFileName> {
+        self.change_files.last().filter(|file| !file.is_incr())
+    }
+
     /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.
     fn last_compaction(&self) -> Result<i64> {
         let meta = &self.backup.contents().meta;
         let in_backup = meta.compact_revision().unwrap_or_default();
-        let Some(last_file) = self.change_files.last().filter(|file| !file.is_incr()) else { return Ok(in_backup) };
+        let Some(last_file) = self.file_with_compactions() else { return Ok(in_backup) };
         let header = self.change_log.read_file(last_file, self.identities)?.header;
         // The last change file was completed after the backup. If the cluster still answered then, the header names the
         // backup's compaction or a newer one, unless the compaction was at revision 1.
@@ -252,8 +270,7 @@ impl BackupWithChanges<'_> {
                 format!("it ends at revision {backup_revision}, and the changes {first} to {last} are missing");
             return Err(self.corrupt_backup(Defect::new(CHANGES_MISSING, message)));
         }
-        let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
-        let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
+        let needed_files = self.files_up_to(last_revision);
         let (mut read_bytes, mut zstd_context) = (0, DCtx::create());
         let (mut headers, mut overlaps) = (HeaderSummary::default(), Overlaps::new(needed_files));
         self.change_log.for_each_file(needed_files, self.identities, &mut |name, file| {

@@ -57,7 +57,7 @@ use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
 use crate::base::threads::{cancel_flag, set_cancel_flag};
 use crate::repository::log_rejection;
 use crate::storage::encryption::{DecryptedSource, Identities, MaybeEncrypted, Recipients};
-use crate::storage::{Dir, ListedFile, Location, SMALL_FILE_LEN};
+use crate::storage::{Dir, FetchedAhead, ListedFile, Location, SMALL_FILE_LEN};
 
 /// Directory of the change files in a repository.
 pub(super) const CHANGES_DIR: &str = "changes";
@@ -208,7 +208,12 @@ impl ChangeLog {
         Ok(file)
     }
 
-    /// Calls `visit` for each file in the order of `names`, while the next files are read. Stops after the first error.
+    /// Requests the files that are about to be read in this order, see [`Location::fetch_ahead`].
+    pub fn fetch_ahead<'n>(&self, names: impl IntoIterator<Item = &'n ChangeFileName>) -> FetchedAhead {
+        Location::fetch_ahead(names.into_iter().map(|name| self.locate(name)))
+    }
+
+    /// Calls `visit` for each file in the order of `names`, while the next file is read. Stops after the first error.
     pub fn for_each_file(
         &self,
         names: &[ChangeFileName],
@@ -216,7 +221,6 @@ impl ChangeLog {
         visit: &mut dyn FnMut(&ChangeFileName, &CompressedFile) -> Result<()>,
     ) -> Result<()> {
         let Some(first_name) = names.first() else { return Ok(()) };
-        let _ahead = Location::fetch_ahead(names.iter().map(|name| self.locate(name)));
         thread::scope(|scope| {
             let (sender, files) = sync_channel(0);
             let cancel_flag = cancel_flag();

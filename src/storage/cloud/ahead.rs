@@ -20,8 +20,12 @@ pub(super) const PART_LEN: u64 = 4 << 20;
 /// Size up to which an announced object is read with one request. A merged change file is full at 8 MiB.
 const MAX_WHOLE_LEN: u64 = 3 * PART_LEN;
 
-/// Maximum number of bytes that one [`ReadAhead`] has requested.
-const MAX_REQUESTED_LEN: u64 = 6 * PART_LEN;
+/// Maximum number of bytes that are requested of one large object.
+const MAX_REST_LEN: u64 = 6 * PART_LEN;
+
+/// Maximum number of bytes that are requested of announced objects. They are smaller than a part, so their requests
+/// spend more of their time waiting.
+const MAX_ANNOUNCED_LEN: u64 = 12 * PART_LEN;
 
 /// What one read asks for. The range may reach beyond the end of the object.
 pub(super) struct Span {
@@ -60,12 +64,14 @@ impl Part {
 pub(super) struct ReadAhead {
     requested: VecDeque<(Span, PendingRequest<Part>)>,
     waiting: Peekable<Box<dyn Iterator<Item = Span> + Send>>,
+    /// Maximum number of bytes in `requested`.
+    max_len: u64,
 }
 
 impl ReadAhead {
-    fn new(spans: impl Iterator<Item = Span> + Send + 'static, client: &ObjectClient) -> Self {
+    fn new(spans: impl Iterator<Item = Span> + Send + 'static, max_len: u64, client: &ObjectClient) -> Self {
         let spans: Box<dyn Iterator<Item = Span> + Send> = Box::new(spans);
-        let mut ahead = Self { requested: VecDeque::new(), waiting: spans.peekable() };
+        let mut ahead = Self { requested: VecDeque::new(), waiting: spans.peekable(), max_len };
         ahead.fill(client);
         ahead
     }
@@ -79,11 +85,11 @@ impl ReadAhead {
             range: start..size.min(start.saturating_add(PART_LEN)),
             seen: Some(Arc::clone(&object)),
         });
-        Self::new(spans, client)
+        Self::new(spans, MAX_REST_LEN, client)
     }
 
     fn fill(&mut self, client: &ObjectClient) {
-        let mut free = MAX_REQUESTED_LEN - self.requested.iter().map(|(span, _)| span.len()).sum::<u64>();
+        let mut free = self.max_len - self.requested.iter().map(|(span, _)| span.len()).sum::<u64>();
         while self.requested.len() < client.max_reads()
             && let Some(span) = self.waiting.next_if(|span| span.len() <= free)
         {
@@ -117,7 +123,7 @@ pub(super) struct Announcements(Mutex<Vec<Weak<Mutex<ReadAhead>>>>);
 
 impl Announcements {
     pub(super) fn add(&self, starts: Vec<Span>, client: &ObjectClient) -> Announcement {
-        let ahead = Arc::new(Mutex::new(ReadAhead::new(starts.into_iter(), client)));
+        let ahead = Arc::new(Mutex::new(ReadAhead::new(starts.into_iter(), MAX_ANNOUNCED_LEN, client)));
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         open.retain(|ahead| ahead.strong_count() > 0);
         open.push(Arc::downgrade(&ahead));
