@@ -151,13 +151,16 @@ def restore(
     def build_report(core_report: Data[RestoreReport]) -> RestoreReport:
         return add_problems(build_model(RestoreReport, core_report), unfinished)
 
-    async def steps(run: Runner) -> RestoreReport:
-        if not for_core["is_inner"]:
-            for_core["etcd_wal_dir"] = await run(BlockingTask(partial(find_wal_dir, Path(data_dir))))
+    def create_task() -> Task[RestoreReport]:
         core_task = _core.restore_snapshot(source, for_core, has_hooks=bool(hooks))
-        return await run(StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note))
+        return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
 
-    return Steps(steps)
+    async def steps(run: Runner) -> RestoreReport:
+        for_core["etcd_wal_dir"] = await run(BlockingTask(partial(find_wal_dir, Path(data_dir))))
+        return await run(create_task())
+
+    # A drill and a recovery have judged the place themselves.
+    return create_task() if for_core["is_inner"] else Steps(steps)
 
 
 def data_options(
