@@ -14,7 +14,7 @@ from dcos_etcd import _core, aio
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
 from support.stores.fake_backups import add_fake_backup, add_fake_changes
-from support.stores.http_server import FixedAnswerServer
+from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.waiting import wait_until
 
 DEAD = "http://127.0.0.1:1"
@@ -97,8 +97,9 @@ def test_the_recorder_logs_its_notices_while_it_runs(etcd, tmp_path, caplog):
 
 
 def test_a_retry_of_a_store_is_a_warning(monkeypatch, caplog):
-    with FixedAnswerServer("<ListBucketResult></ListBucketResult>") as store:
-        store.first_answers = [b"HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"]
+    busy, empty = iter([raw_answer(503)]), raw_answer(200, "<ListBucketResult></ListBucketResult>")
+    with FixedAnswerServer() as store:
+        store.answer_with = lambda path, _: next(busy, empty) if "list-type" in path else raw_answer(404)
         for name, value in {"ENDPOINT_URL": store.url, "ACCESS_KEY_ID": "id", "SECRET_ACCESS_KEY": "key"}.items():
             monkeypatch.setenv(f"AWS_{name}", value)
         with pytest.raises(dcos_etcd.EtcdError, match="without a complete backup"):
