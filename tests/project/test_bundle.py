@@ -198,7 +198,7 @@ def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
         wait_until(lambda: "recorded" in server.machine.run(*read).stdout)
         assert server.systemctl("is-enabled", "backup-etcd.timer", "record-etcd.service").split() == ["enabled"] * 2
         manual = "".join(page.read_text() for page in docs.rglob("*.md"))
-        server.run("stat " + " ".join(re.findall(r"/opt/dcos-etcd/[\w.*/-]+\w", manual)))
+        server.run("stat " + " ".join(re.findall(r"/opt/dcos-etcd/[\w.*/-]+[\w*]", manual)))
 
 
 @pytest.mark.parametrize("name", ["backup-etcd.yaml", "defrag-etcd.yaml", "record-etcd.yaml", "volume-etcd.yaml"])
