@@ -113,6 +113,17 @@ def test_the_unit_shows_a_wrong_flag(archive, unit, tmp_path, setting):
         dcos_etcd.restore(archive, **unit(setting), wal_dir=tmp_path / "mistyped")
 
 
+def test_a_setting_that_a_script_computes_demands_the_flag_and_accepts_its_value(archive, unit, tmp_path):
+    member = unit("/wal")
+    command = "exec /usr/bin/etcd --name m1 --data-dir /data --wal-dir /wal/$(hostname -s; id -u)"
+    Tree(tmp_path / "root").service(f"ExecStart=/bin/sh -c '{command}'")
+
+    with pytest.raises(dcos_etcd.RiskError, match="reads its WAL from"):
+        dcos_etcd.restore(archive, **member)
+
+    assert dcos_etcd.restore(archive, **member, wal_dir=tmp_path / "wal").wal_dir.exists()
+
+
 def test_the_unit_shows_whether_a_missing_wal_is_lost_or_elsewhere(archive, unit):
     data_dir = dcos_etcd.restore(archive, **unit(None)).data_dir
     shutil.rmtree(data_dir / "member/wal")
