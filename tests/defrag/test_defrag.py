@@ -403,6 +403,7 @@ def test_a_connection_that_was_closed_between_two_requests_is_replaced(start):
     assert (space["sends_snapshot"], state["has_quorum"], state["error"]) == (False, True, None)
 
 
+@needs("releases")
 def test_a_connection_whose_login_has_failed_is_replaced(start):
     cluster = start(1, "3.4", auth=True)
     # A learner checks no password. In this release, it sends its status without one.
