@@ -118,8 +118,9 @@ def test_a_setting_that_a_script_computes_demands_the_flag_and_accepts_its_value
     command = "exec /usr/bin/etcd --name m1 --data-dir /data --wal-dir /wal/$(hostname -s; id -u)"
     Tree(tmp_path / "root").service(f"ExecStart=/bin/sh -c '{command}'")
 
-    with pytest.raises(dcos_etcd.RiskError, match="reads its WAL from"):
-        dcos_etcd.restore(archive, **member)
+    for wal_dir in (None, tmp_path / "root/wal/..."):  # the second is the advice, pasted as it stands
+        with pytest.raises(dcos_etcd.RiskError, match=r"wal/\.\.\.\", with the part that its start script computes"):
+            dcos_etcd.restore(archive, **member, wal_dir=wal_dir)
 
     assert dcos_etcd.restore(archive, **member, wal_dir=tmp_path / "wal").wal_dir.exists()
 

@@ -156,9 +156,7 @@ def restore(
         return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
 
     async def steps(run: Runner) -> RestoreReport:
-        # A path that is partly unknown shows that `wal_dir` is missing, but not that it is wrong.
-        find = partial(find_wal_dir, Path(data_dir), only_exact=bool(wal_dir))
-        for_core["etcd_wal_dir"] = await run(BlockingTask(find))
+        for_core["etcd_wal_dir"] = await run(BlockingTask(partial(find_wal_dir, Path(data_dir))))
         return await run(create_task())
 
     # A drill and a recovery have judged the place themselves.

@@ -21,9 +21,12 @@ use crate::storage::disk::{PinnedDir, list_content};
 
 /// Returns a risk if etcd may read another WAL than the restored one. Its settings decide, or else its old data.
 pub(super) fn check_place(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Problem> {
-    let message = match &inputs.options.etcd_wal_dir {
-        Some(setting) => compare_setting(setting, inputs.options),
-        None => find_missing(plan, inputs),
+    let options = inputs.options;
+    // A setting that is partly unknown shows that a WAL directory is missing, but not that it is wrong.
+    let has_whole_path = options.wal_dir.as_deref().is_some_and(|given| !is_partial(given));
+    let message = match &options.etcd_wal_dir {
+        Some(setting) if !(is_partial(setting) && has_whole_path) => compare_setting(setting, options),
+        _ => find_missing(plan, inputs),
     };
     Some(Problem::risk(ProblemId::WalElsewhere, message?))
 }
@@ -31,15 +34,22 @@ pub(super) fn check_place(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) ->
 /// Describes how the WAL directory of etcd differs from that of the restore.
 fn compare_setting(setting: &Path, options: &RestoreOptions) -> Option<String> {
     let (used, written) = (canonical_path(setting), options.wal_path());
-    (used != canonical_path(&written)).then(|| {
+    let completion =
+        if is_partial(setting) { ", with the part that its start script computes in place of ..." } else { "" };
+    (is_partial(setting) || used != canonical_path(&written)).then(|| {
         format!(
             "the etcd of this machine reads its WAL from {}, so it would ignore the restored one in {}, and can undo \
-             the restore. Restore with {}",
+             the restore. Restore with {}{completion}",
             shell_word(&used),
             shell_word(&written),
             WAL_DIR.text(&used.to_string_lossy())
         )
     })
+}
+
+/// Returns true if a path has a part that etcd gets only when it starts. Discovery writes `...` for it.
+fn is_partial(path: &Path) -> bool {
+    path.to_string_lossy().contains("...")
 }
 
 /// Describes old data whose WAL is missing, or is older than its database, if the options name no WAL directory.

@@ -109,15 +109,15 @@ def find_among_several(is_meant: Callable[[MemberSetup], bool]) -> MemberSetup |
     return None
 
 
-def find_wal_dir(data_dir: Path, *, only_exact: bool, root: Path = Path("/")) -> Path | None:
+def find_wal_dir(data_dir: Path, root: Path = Path("/")) -> Path | None:
     """Return where this machine's etcd keeps the WAL of `data_dir`, or `None` if no settings show that.
 
-    A part that etcd gets only when it starts appears as `...`. With `only_exact`, such a path counts as unknown.
+    A part that etcd gets only when it starts appears as `...`.
     """
     with suppress(DiscoveryError, OSError):
         users = [one for one in _list_members(Machine(root)) if one.data_dir.resolve() == data_dir.resolve()]
         if separate := next((one.wal_dir for one in users if one.wal_dir), None):
-            return None if only_exact and "..." in str(separate) else separate
+            return separate
         if users and not any(one.data_doubt or one.obstacles for one in users):
             return data_dir / "member/wal"
     return None
