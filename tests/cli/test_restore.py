@@ -113,7 +113,7 @@ def test_restore_with_a_data_dir_does_not_import_slow_modules(tmp_path: Path) ->
         import sys
         from dcos_etcd import cli
         assert cli.main(sys.argv[1:]) == 0
-        slow = {"dcos_etcd.dcos", "asyncio", "http.client", "logging", "ssl", "urllib.request"}
+        slow = {"dcos_etcd.dcos", "asyncio", "http.client", "logging", "shutil", "socket", "ssl", "urllib.request"}
         sys.exit(sorted(slow & set(sys.modules)))
     """
 

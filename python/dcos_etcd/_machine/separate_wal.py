@@ -16,12 +16,12 @@ import errno
 import fcntl
 import itertools
 import os
-import shutil
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
+lazy import shutil
 
 from dcos_etcd._base.paths import exists
 from dcos_etcd.exceptions import RecoveryError

@@ -1,13 +1,11 @@
 """Calls to the operating system: services, users and addresses. `root` is a prefix for all paths."""
 
 import grp
-import ipaddress
 import json
 import math
 import os
 import pwd
 import re
-import socket
 import subprocess
 import sys
 import threading
@@ -15,7 +13,9 @@ from collections.abc import Generator, Iterable
 from contextlib import closing, suppress
 from itertools import islice
 from pathlib import Path
-from urllib.parse import urlsplit
+lazy import ipaddress
+lazy import socket
+lazy from urllib.parse import urlsplit
 
 from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.programs import run_program

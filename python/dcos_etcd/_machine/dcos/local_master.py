@@ -1,10 +1,10 @@
 """Paths, ports and settings of etcd on a DC/OS master."""
 
-import ipaddress
 import json
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
+lazy import ipaddress
 
 from dcos_etcd._base.model import model
 from dcos_etcd._base.output.options import either

@@ -5,10 +5,10 @@ import errno
 import glob
 import os
 import posixpath
-import socket
 import stat
 from pathlib import Path
 from typing import Any
+lazy import socket
 
 from dcos_etcd import _core
 from dcos_etcd._base.model import model

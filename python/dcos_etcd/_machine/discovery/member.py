@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dcos_etcd._machine import system
-from dcos_etcd._machine.discovery.access import choose_access, describe_peer
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS, Settings
 from dcos_etcd.models import MemberSetup
 from dcos_etcd.models.setup import Kind
+lazy from dcos_etcd._machine.discovery.access import choose_access, describe_peer
 
 BY_HAND = "restore by hand with 'dcos-etcdctl restore'"
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._base.quoting import parse_assignments
-from dcos_etcd._machine.data_dir import read_age
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.discovery.wrappers import is_etcd
 from dcos_etcd.exceptions import DiscoveryError
+lazy from dcos_etcd._machine.data_dir import read_age
 lazy from dcos_etcd.models import MemberSetup
 
 

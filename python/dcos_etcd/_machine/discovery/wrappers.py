@@ -7,8 +7,8 @@ from itertools import dropwhile
 
 from dcos_etcd._base.quoting import parse_assignments
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
-from dcos_etcd._machine.discovery.shell import read_script
 lazy from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd._machine.discovery.shell import read_script
 
 _MAX_DEPTH = 5
 _SHELLS = ("sh", "bash", "dash")
