@@ -23,8 +23,8 @@ const MAX_WHOLE_LEN: u64 = 3 * PART_LEN;
 /// Maximum number of bytes that are requested of one large object.
 const MAX_REST_LEN: u64 = 6 * PART_LEN;
 
-/// Maximum number of bytes that are requested of announced objects. They are smaller than a part, so their requests
-/// spend more of their time waiting.
+/// Maximum number of bytes that are requested of announced objects. Most of them are smaller than a part, so their
+/// requests spend more of their time waiting.
 const MAX_ANNOUNCED_LEN: u64 = 12 * PART_LEN;
 
 /// What one read asks for. The range may reach beyond the end of the object.
