@@ -9,6 +9,7 @@ use super::needs::label;
 use super::samples::Samples;
 use crate::snapshot::calico;
 use crate::snapshot::file::hash_key;
+use crate::snapshot::schema::proto::{append_varint, split_varint};
 use crate::snapshot::schema::{KeyValue, Malformed, RevisionKey};
 
 /// What the rules need of the value of an entry.
@@ -80,40 +81,28 @@ pub(super) struct Digest<'a> {
     pub(super) len: u32,
 }
 
-const DIGEST_LEN: usize = 42;
-
-/// An encoded [`Digest`]. Only one with a label or a key needs an allocation.
-pub(super) enum DigestBytes {
-    Plain([u8; DIGEST_LEN]),
-    Named(Vec<u8>),
-}
-
-impl AsRef<[u8]> for DigestBytes {
-    fn as_ref(&self) -> &[u8] {
-        match self {
-            Self::Plain(bytes) => bytes,
-            Self::Named(bytes) => bytes,
-        }
-    }
-}
-
 impl<'a> Digest<'a> {
     /// Returns `None` if the entry has its real value.
     pub(super) fn of(entry: &EntryRef<'a>) -> Option<Self> {
-        let (key_hash, rest) = entry.is_digest.then_some(entry.value)?.split_first_chunk()?;
-        let (lease, rest) = rest.split_first_chunk()?;
-        let (lead, rest) = rest.split_first_chunk()?;
-        let (age, rest) = rest.split_first_chunk()?;
+        Self::decode(entry.is_digest.then_some(entry.value)?)
+    }
+
+    fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (key_hash, rest) = bytes.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
-        let (len, rest) = rest.split_first_chunk()?;
-        let (&[flags, label_len], rest) = rest.split_first_chunk()?;
-        let (label, rest) = rest.split_at_checked(label_len.into())?;
+        let (&flags, rest) = rest.split_first()?;
+        let (len, rest) = split_varint(rest).ok()?;
+        let (lease, rest) = split_varint(rest).ok()?;
+        let (lead, rest) = split_varint(rest).ok()?;
+        let (age, rest) = split_varint(rest).ok()?;
+        let (label_len, rest) = split_varint(rest).ok()?;
+        let (label, rest) = rest.split_at_checked(label_len.try_into().ok()?)?;
         let [has_lock_crc, is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap] =
             [32, 16, 8, 4, 2, 1].map(|bit| flags & bit != 0);
         let (lock_crc, leased_key) = rest.split_at_checked(if has_lock_crc { 4 } else { 0 })?;
         let lock_crc = lock_crc.try_into().ok().map(u32::from_le_bytes);
         let key_hash = u64::from_le_bytes(*key_hash);
-        let [lease, lead, age] = [*lease, *lead, *age].map(i64::from_le_bytes);
+        let [lease, lead, age] = [lease, lead, age].map(u64::cast_signed);
         let facts = ValueFacts {
             key_hash,
             lease,
@@ -128,10 +117,11 @@ impl<'a> Digest<'a> {
             leased_key,
             lock_crc,
         };
-        Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
+        Some(Self { facts, crc: u32::from_le_bytes(*crc), len: len.try_into().ok()? })
     }
 
-    fn to_bytes(self) -> DigestBytes {
+    /// Appends the encoded digest. Most of its numbers are 0, so they are varints.
+    fn append_to(self, out: &mut Vec<u8>) {
         let ValueFacts {
             key_hash,
             lease,
@@ -147,21 +137,16 @@ impl<'a> Digest<'a> {
             lock_crc,
         } = self.facts;
         let flags = [lock_crc.is_some(), is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap];
-        let mut bytes = [0; DIGEST_LEN];
-        bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
-        bytes[8..16].copy_from_slice(&lease.to_le_bytes());
-        bytes[16..24].copy_from_slice(&lead.to_le_bytes());
-        bytes[24..32].copy_from_slice(&age.to_le_bytes());
-        bytes[32..36].copy_from_slice(&self.crc.to_le_bytes());
-        bytes[36..40].copy_from_slice(&self.len.to_le_bytes());
-        bytes[40] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
-        bytes[41] = u8::try_from(label.len()).unwrap_or(u8::MAX);
-        if label.is_empty() && leased_key.is_empty() && lock_crc.is_none() {
-            DigestBytes::Plain(bytes)
-        } else {
-            let lock_crc = lock_crc.map(u32::to_le_bytes);
-            DigestBytes::Named([&bytes[..], label, lock_crc.as_slice().as_flattened(), leased_key].concat())
+        out.extend(key_hash.to_le_bytes());
+        out.extend(self.crc.to_le_bytes());
+        out.push(flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag)));
+        let [lease, lead, age] = [lease, lead, age].map(i64::cast_unsigned);
+        for number in [self.len.into(), lease, lead, age, label.len() as u64] {
+            append_varint(out, number);
         }
+        out.extend(label);
+        out.extend(lock_crc.into_iter().flat_map(u32::to_le_bytes));
+        out.extend(leased_key);
     }
 
     /// Returns what `crc` becomes if the key and the value of the entry are appended to its data.
@@ -186,13 +171,11 @@ pub(super) struct RevisionDigester {
 }
 
 impl Digester for RevisionDigester {
-    type Digest = DigestBytes;
-
     fn selects(&self, first_key: &[u8]) -> bool {
         RevisionKey::parse(first_key).is_ok()
     }
 
-    fn digest(&self, key: &[u8], value: &[u8]) -> Self::Digest {
+    fn digest(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
         let parsed =
             RevisionKey::parse(key).and_then(|at| Ok((at.revision.main, ValueFacts::parse(at, value, hash_key)?)));
         let ((revision, mut facts), crc) = (parsed.unwrap_or_default(), crc_of(key, value));
@@ -204,6 +187,32 @@ impl Digester for RevisionDigester {
         if !self.keeps_leased_keys {
             (facts.leased_key, facts.lock_crc) = (&[], None);
         }
-        Digest { facts, crc, len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }.to_bytes()
+        Digest { facts, crc, len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }.append_to(out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_digest_is_read_as_it_was_written(
+            (key_hash, lease, lead, age, crc, len) in any::<(u64, i64, i64, i64, u32, u32)>(),
+            [is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap] in any::<[bool; 5]>(),
+            (label, leased_key, lock_crc) in any::<(Vec<u8>, Vec<u8>, Option<u32>)>(),
+        ) {
+            let facts = ValueFacts {
+                key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap,
+                label: &label, leased_key: &leased_key, lock_crc,
+            };
+            let (digest, mut value) = (Digest { facts, crc, len }, Vec::new());
+
+            digest.append_to(&mut value);
+
+            prop_assert_eq!(Digest::decode(&value), Some(digest));
+        }
     }
 }

@@ -21,16 +21,17 @@ const MAX_PAGE_LEN: u64 = 64 << 20;
 /// file would otherwise take quadratic time.
 const MAX_PASSES: u64 = 16;
 
+/// The number of bytes that are reserved for each digest of a page.
+const USUAL_DIGEST_LEN: usize = 32;
+
 /// Replaces values by what their check needs of them.
 pub trait Digester {
-    /// The replacement of a value. Zero bytes in it take almost no space.
-    type Digest: AsRef<[u8]>;
-
     /// Returns whether the values of a leaf page are replaced. A page does not name its bucket, so its first key decides.
     fn selects(&self, first_key: &[u8]) -> bool;
 
-    /// Returns the digest of an entry. The entry may be on a free page, and have any content.
-    fn digest(&self, key: &[u8], value: &[u8]) -> Self::Digest;
+    /// Appends the digest of an entry to `out`. The entry may be on a free page, and have any content. Zero bytes in a
+    /// digest take almost no space.
+    fn digest(&self, key: &[u8], value: &[u8], out: &mut Vec<u8>);
 }
 
 /// Builds an [`Outline`] while a database passes from its start to its end.
@@ -170,12 +171,17 @@ impl<D: Digester> OutlineBuilder<D> {
         if !is_valid {
             return None;
         }
-        let digests: Vec<D::Digest>;
+        let mut digests = Vec::with_capacity(elements.len() * USUAL_DIGEST_LEN);
         let has_buckets = elements.iter().any(|element| element.flags != 0);
         if !has_buckets && elements.first().is_some_and(|first| self.digester.selects(first.key)) {
-            digests = elements.iter().map(|element| self.digester.digest(element.key, element.value)).collect();
-            for (element, digest) in elements.iter_mut().zip(&digests) {
-                element.value = digest.as_ref();
+            let mut ranges = Vec::with_capacity(elements.len());
+            for element in &elements {
+                let start = digests.len();
+                self.digester.digest(element.key, element.value, &mut digests);
+                ranges.push(start..digests.len());
+            }
+            for (element, range) in elements.iter_mut().zip(ranges) {
+                element.value = digests.get(range)?;
             }
             self.outline.with_digests.insert(page.id);
         }

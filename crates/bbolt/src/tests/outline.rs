@@ -11,14 +11,12 @@ const PAGE_SIZE: usize = 4096;
 struct Lengths;
 
 impl Digester for Lengths {
-    type Digest = String;
-
     fn selects(&self, first_key: &[u8]) -> bool {
         first_key.starts_with(b"long-")
     }
 
-    fn digest(&self, _key: &[u8], value: &[u8]) -> String {
-        value.len().to_string()
+    fn digest(&self, _key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+        out.extend(value.len().to_string().bytes());
     }
 }
 
