@@ -80,7 +80,12 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::base::progress::NoProgress;
     use crate::snapshot::compose::make_snapshot;
+    use crate::snapshot::file::SnapshotFile;
+    use crate::snapshot::read::SnapshotReader;
+    use crate::storage::Location;
+    use crate::storage::encryption::Identities;
 
     /// Returns the result of the check after a change of a database.
     fn check_after(change: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
@@ -95,6 +100,25 @@ mod tests {
     #[test]
     fn accepts_a_file_that_was_only_deleted() {
         check_after(|path| fs::remove_file(path)).unwrap();
+    }
+
+    #[test]
+    fn a_reader_calls_a_short_file_corrupt_only_if_it_has_not_changed() {
+        let read = |is_replaced: bool| {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("etcd.db");
+            make_snapshot(&path, &[]).unwrap();
+            let opened = SnapshotFile::open(&Location::local(&path), &Identities::default()).unwrap();
+            File::options().write(true).open(&path).unwrap().set_len(2 * 4096).unwrap();
+            if is_replaced {
+                fs::remove_file(&path).unwrap();
+                make_snapshot(&path, &[]).unwrap();
+            }
+            SnapshotReader::from_snapshot_file(opened, &NoProgress)
+        };
+
+        assert!(matches!(read(true), Err(Error::Changed { .. })));
+        assert!(matches!(read(false), Err(Error::Corrupt { .. })));
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl SnapshotReader {
                 return Self::from_snapshot_file(snapshot_file, extraction_progress);
             }
             let write_detector = snapshot_file.write_detector().clone();
-            let opened = write_detector.confirm(Self::from_snapshot_file(snapshot_file, extraction_progress));
+            let opened = write_detector.confirm(Self::read_root(snapshot_file, extraction_progress));
             let is_settled = match &opened {
                 Err(Error::Changed { .. }) => false,
                 // If a meta page seems damaged, etcd may be writing this page now. So the database is opened again.
@@ -121,6 +121,12 @@ impl SnapshotReader {
 
     /// Opens a snapshot file for reading, as [`Self::open_snapshot`] does.
     pub fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
+        // If etcd grows its database after the length was read, the new meta page makes the file look truncated.
+        let write_detector = snapshot_file.write_detector().clone();
+        Self::read_root(snapshot_file, extraction_progress).or_else(|error| write_detector.confirm(Err(error)))
+    }
+
+    fn read_root(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
         let member_id = verify::find_member_id(snapshot_file.manifest(), snapshot_file.origin());
         let OpenedStorage { storage, has_hash_trailer, origin, mut warnings } =
