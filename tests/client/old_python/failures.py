@@ -73,7 +73,10 @@ def start(script, directory):
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "start_new_session": True}
     program = subprocess.Popen([*FORKING_PYTHON, "-c", ENDLESS + script], cwd=directory, **options)
     assert program.stdout.readline() == b"started\n", program.stdout.read()
-    return program, min(list_children(program.pid))
+    # A fork has the command line of the program. Its process id can be the lower one, because the ids wrap around.
+    own = Path(f"/proc/{program.pid}/cmdline").read_bytes()
+    [child] = (pid for pid in list_children(program.pid) if Path(f"/proc/{pid}/cmdline").read_bytes() != own)
+    return program, child
 
 
 def test_the_import_starts_nothing_and_the_child_has_no_library_paths(archive):
